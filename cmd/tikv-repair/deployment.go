@@ -148,6 +148,7 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	if t == nil {
 		return err
 	}
+	t.SayGone()
 	if next := t.AdviseOn(ctx, term.ClassOf(err), err); next != nil {
 		err = advise(err, next)
 	}

@@ -83,7 +83,7 @@ func TestTiupCheckNamesWhatItTakesForLost(t *testing.T) {
 	p := newProd(t, "")
 	p.empty("/store3")
 	p.ofTiup("meta.yaml", "\n  - {host: h1, port: 6, data_dir: /scaled-in}")
-	screen, _ := p.want(8, "check --quick", "(h2:4, no data)", "(h3:5, no answer), h1:6",
+	screen, _ := p.want(8, "check --quick", "(h2:4, no data)", "(h3:5), h1:6",
 		"bring them back", "ONLY if they are permanently lost")
 	repair := lastCommand(t, screen)
 	if want := "recover --tiup prod --failed-stores h2:4,h3 --without h1:6 " +

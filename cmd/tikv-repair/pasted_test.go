@@ -174,11 +174,10 @@ func TestRewindSaysWhy(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())}
 	const recover = "recover -n --failed-stores 5,9 --pd /pd /store0 /store1 /store2"
-	w.run(0, "check /pd /store0 /store1 /store2", "A. Keep all surviving commits",
-		"B. Rewind to before a suspected replication lag",
-		"Deletes 453 commits with 426 rows, the last 11.3s",
-		"C. Recommended. Rewind to before the recent signs", "!last consistent time",
-		"Deletes 242 commits with 236 rows, the last 8.4s")
+	w.run(0, "check /pd /store0 /store1 /store2",
+		"242 commits with 236 rows, the last 8.4s", "rewind to before the recent signs",
+		"!last consistent time", "or without --to-ts: keep all commits",
+		"rewind to before a suspected lag, and delete 453 commits with 426 rows, the last 11.3s")
 	w.run(0, recover+" --to-ts consistent", "Recovery point: a transaction has locks",
 		"not verified: writes stop abruptly, or leave a lock behind, in: table 70, table 71",
 		"!tikv-repair recover")

@@ -41,11 +41,11 @@ func TestShopIsLostDuringAJob(t *testing.T) {
 		t.Errorf("%+v", checked)
 	}
 	screen, _ := s.run(0, "check /pd /store0")
-	for _, shown := range []string{screen, string(s.file("/page.html"))} {
-		inOrder(t, shown, "14 transactions stay partially committed, and data INCONSISTENT, in shop.accounts",
-			"Deletes 21 commits with 25 rows of your tables, the last 22.5s",
-			"It needs --force=job-at-t")
-	}
+	inOrder(t, screen, "21 commits with 25 rows of your tables, the last 22.5s", "--force=job-at-t",
+		"keep all commits, and at least 14 partial transactions")
+	inOrder(t, string(s.file("/page.html")),
+		"14 transactions stay partially committed, and data INCONSISTENT, in shop.accounts",
+		"--force=job-at-t")
 	screen, _ = s.run(1, "recover -n --failed-stores 1,2 --to-ts consistent --pd /pd /store0")
 	inOrder(t, screen, "keep this T, then run ADMIN CANCEL", "rewind to before the job")
 

@@ -73,7 +73,7 @@ func TestTiupAfterUndoAndDiscard(t *testing.T) {
 	p.want(0, "status", "It is undone, so they do not count as lost")
 	p.want(8, "recover -n", "is undone, so no node counts as lost", "add: --failed-stores h3:5")
 	p.want(0, "discard")
-	p.want(8, "check --quick", "missing: store", "(h3:5, no answer)")
+	p.want(8, "check --quick", "missing: store", "(h3:5)")
 
 	p.want(0, recover)
 	p.want(0, "discard")

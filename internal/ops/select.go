@@ -23,7 +23,7 @@ import (
 // It then stops their servers, if the command needs that. It reaches the nodes before it stops any,
 // so that a forgotten lost node costs no outage.
 func (c *Cluster) Select(ctx context.Context) error {
-	defer c.sayLeftOut()
+	defer func() { c.sayLeftOut(c.LeftOut.Without(c.untold)) }()
 	if err := c.selectNodes(ctx); err != nil {
 		return err
 	}
@@ -155,15 +155,33 @@ func (c *Cluster) leaveOutGone() {
 	if len(c.Remaining(deploy.TiKV).Without(unreached)) == 0 {
 		return
 	}
-	for _, err := range c.groupByCause(unreached) {
-		c.env.PrintError(err)
-	}
+	c.GoneCauses, c.untold = c.groupByCause(unreached), gone.Without(c.LeftOut)
 	c.LeftOut = append(c.LeftOut, gone...)
 }
 
-// sayLeftOut names the nodes that the run leaves out, in one line for each reason.
-func (c *Cluster) sayLeftOut() {
-	for rest := c.LeftOut; len(rest) > 0; {
+// SayGone prints which nodes check goes on without, and why, unless that has been said. c may be
+// nil.
+func (c *Cluster) SayGone() {
+	if c == nil || c.untold == nil {
+		return
+	}
+	for _, err := range c.GoneCauses {
+		c.env.PrintError(err)
+	}
+	c.sayLeftOut(c.untold)
+	c.NoteGoneExplained()
+}
+
+// NoteGoneExplained records that the result of check says it. c may be nil.
+func (c *Cluster) NoteGoneExplained() {
+	if c != nil {
+		c.untold = nil
+	}
+}
+
+// sayLeftOut names nodes that the run leaves out, in one line for each reason.
+func (c *Cluster) sayLeftOut(rest deploy.Nodes) {
+	for len(rest) > 0 {
 		why := c.States.Of(rest[0]).Evidence
 		alike := rest.Where(func(n deploy.Node) bool { return c.States.Of(n).Evidence == why })
 		c.env.Say("left out: %s (%s)", strings.Join(c.Names(alike), ", "), why)

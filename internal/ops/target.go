@@ -117,6 +117,9 @@ type selection struct {
 	States nodestate.Statuses
 	// LeftOut follows from States. Only PDStart changes it later.
 	LeftOut deploy.Nodes
+	// GoneCauses say why check goes on without some nodes. untold are these, until it has said so.
+	GoneCauses []error
+	untold     deploy.Nodes
 	// ArgNodes and pdFlagNodes become the arguments of the command, and the values of its --pd.
 	ArgNodes, pdFlagNodes deploy.Nodes
 	// otherArgs are the arguments that name no node.

@@ -152,7 +152,8 @@ func TestLongRewindNeedsAProof(t *testing.T) {
 		receive(t, dir+"/s1", true, writeSteadily(a, ofPrimary, time.Hour))
 		receive(t, dir+"/s4", true, writeSteadily(b, b, 55*time.Minute))
 		out := want(t, dir, 0, "check --safe-point "+end.String()+" s1 s4", "the last 5m")
-		_, recommended, _ := strings.Cut(out, "Recommended. ")
+		_, recommended, _ := strings.Cut(out, "Data loss of the recommended repair")
+		recommended, _, _ = strings.Cut(recommended, "\n  or ")
 		contains(t, recommended, wantPeriod)
 		if strings.Contains(recommended, "last consistent time") != isProven {
 			t.Errorf("proven %t: the promise is wrong", isProven)

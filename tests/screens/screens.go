@@ -1,5 +1,5 @@
 // Package screens has the lost sites on which the tests of tiup and of Kubernetes measure the
-// screens of recover, and the rule for these screens.
+// screens of check and recover, and the rule for these screens.
 package screens
 
 import (
@@ -43,17 +43,22 @@ var (
 	needsVerbose = regexp.MustCompile(`\n  unlikely |281474976710655`)
 )
 
+// CountRows returns the rows of a text on the terminal, which wraps a long command.
+func CountRows(text string) (rows int) {
+	for line := range strings.Lines(text) {
+		rows += 1 + max(utf8.RuneCountInString(line)-2, 0)/Columns
+	}
+	return rows
+}
+
 // Check judges all that a successful recover --yes has printed on a terminal of Columns columns.
 func (s LostSite) Check(out string) error {
 	preview := endOfPreview.FindStringIndex(out)
 	if preview == nil {
 		return fmt.Errorf("there is no preview")
 	}
-	result, rows := out[preview[1]:], 0
-	for line := range strings.Lines(result) { // the terminal wraps a long command
-		rows += 1 + max(utf8.RuneCountInString(line)-2, 0)/Columns
-	}
-	switch {
+	result := out[preview[1]:]
+	switch rows := CountRows(result); {
 	case rows > Lines:
 		return fmt.Errorf("the result has %d lines", rows)
 	case strings.Count(out, "\nData loss") != 1:

@@ -104,12 +104,15 @@ func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs,
 		a.closeReread(command, a.names(c.StoreDirs))
 	}
 	a.endWith(v.Next)
+	if v.Next.ExplainsGone && !a.JSON && !a.Verbose {
+		a.Nodes.Cluster.NoteGoneExplained()
+	}
 	v.Next.Reason = a.Fit(v.Next.Reason) // suggest no flag that the command lacks
 	a.SpellSteps(v.Next.Steps)
 	out := c.describe(v)
 	out.addToPage(a.Page)
 	if len(out.Choices) > 1 && !out.OnlineRecovery {
-		a.Page.Offer(a.Spell(v.Next.Text()))
+		a.Page.Offer(a.Spell(v.Next.InFull()))
 	}
 	if err := a.OutputDoc(out, render.CheckDoc(c.Facts, v, c.coverage)); err != nil {
 		return err

@@ -35,6 +35,7 @@ func (a *App) adviseEarly(ctx context.Context, c checkRun) error {
 	if c.ReadTime <= a.patience() {
 		return nil
 	}
+	a.Nodes.Cluster.SayGone() // the result may take hours
 	c.IsEarly, c.Quick, c.options.Quick, c.silent = true, true, true, true
 	v, err := a.judge(ctx, &c)
 	if err != nil || v.Next.Kind != recommend.Recover {

@@ -48,7 +48,8 @@ func describeGone(ctx context.Context, t *ops.Cluster) recommend.Gone {
 	if len(nodes) == 0 {
 		return recommend.Gone{}
 	}
-	gone := recommend.Gone{Members: len(nodes.Of(deploy.PD)), Class: errs.ErrIO}
+	gone := recommend.Gone{Members: len(nodes.Of(deploy.PD)), Class: errs.ErrIO,
+		Causes: t.GoneCauses}
 	if len(nodes.Without(t.States.In(nodestate.Empty))) == 0 {
 		gone.Class = errs.ErrNotStore
 	}

@@ -22,6 +22,9 @@ import (
 // The output should fit on one screen. So long lists are written twice: shortened into Doc.Brief,
 // and in full into Doc.Verbose. --verbose selects which of the two is printed. Only --verbose shows
 // harmless problems, and the amounts read.
+//
+// If only stores are lost, the screen is that of a small terminal. It then keeps the loss, the next
+// step, the warnings that recover does not cure, and the verdict. The rest depends on the room.
 
 // Without --verbose, check prints this much. The rest is counted.
 const (
@@ -38,18 +41,27 @@ var markOfGrade = map[recommend.Grade]term.Mark{recommend.Sound: term.OK,
 
 // CheckDoc returns a verdict for people.
 func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage) *term.Doc {
+	isShort := v.Next.Kind == recommend.Recover && v.Next.DeclaresLost && !v.HasErrors()
+	ifRoom := func(d *term.Doc, least int) *term.Doc {
+		if isShort {
+			return d.IfRoom(least)
+		}
+		return d
+	}
+	const roomForTitle, roomForSkipped = 2, 3
 	// Build the part below the problems first, because the problems get only the remaining lines.
 	d, dirs := new(term.Doc), v.Dirs
 	if len(dirs) > 1 {
 		d.Gap()
 		const onlyTroubled, all = false, true
-		addDirTable(d.Brief(), mapSlice(dirs, recommend.Dir.WithoutHarmless), onlyTroubled)
+		addDirTable(ifRoom(d, term.Roomy).Brief(), mapSlice(dirs, recommend.Dir.WithoutHarmless),
+			onlyTroubled)
 		addDirTable(d.Verbose(), dirs, all)
 	}
 	d.Gap()
-	d.List(len(v.NotChecked), skippedShown,
+	ifRoom(d, roomForSkipped).List(len(v.NotChecked), skippedShown,
 		func(d *term.Doc, i int) { d.Line("Not checked: %s", v.NotChecked[i]) })
-	addReadCounts(d, c, coverage)
+	addReadCounts(ifRoom(d, term.Roomy), c, coverage)
 	d.Gap()
 	if v.Loss.Summary != nil {
 		heading := LossHeading + " of the recommended repair"
@@ -58,6 +70,9 @@ func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage
 		}
 		AddLoss(d, heading, v.Loss.Summary)
 	}
+	if v.Next.Details != nil {
+		Steps(d.Verbose().Section("Other choices"), v.Next.Details)
+	}
 	if v.Next.Exists() {
 		AddAction(d.Section("Next"), v.Next)
 	}
@@ -65,14 +80,14 @@ func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage
 	d.Verdict(markOfGrade[v.Grade], "Result: %s.", v.Summary)
 	// The title, two empty lines and the count of the hidden problems also need room.
 	const reservedLines = 5
-	screen := new(term.Doc)
-	addCheckTitle(screen, c, dirs)
+	screen := &term.Doc{Short: isShort, FollowsMessages: true}
+	addCheckTitle(ifRoom(screen, roomForTitle), c, dirs)
 	screen.Gap()
 	lines := min(problemLines, term.Lines-lineCount(d)-reservedLines)
 	// If the output is still too long, the renderer calls this function again with less room, from
 	// term.Roomy down to 0.
 	screen.Fit(func(d *term.Doc, room int) {
-		addCheckProblems(d, v, lines*room/term.Roomy)
+		addCheckProblems(d, v, lines*room/term.Roomy, isShort && room < term.Roomy)
 	})
 	screen.Append(d)
 	return screen
@@ -100,8 +115,9 @@ func addCheckTitle(d *term.Doc, c recommend.Facts, dirs []recommend.Dir) {
 	}
 }
 
-// addCheckProblems prints the problems of all directories as one list, the worst first.
-func addCheckProblems(d *term.Doc, v *recommend.Verdict, lines int) {
+// addCheckProblems prints the problems of all directories as one list, the worst first. isCrowded
+// leaves out those that the next step cures.
+func addCheckProblems(d *term.Doc, v *recommend.Verdict, lines int, isCrowded bool) {
 	// all is the list for --verbose. short lacks harmless problems, repetitions, and the advice
 	// that v.Next replaces. more counts the problems that are not listed, by name.
 	var all, short []problem.Record
@@ -114,6 +130,9 @@ func addCheckProblems(d *term.Doc, v *recommend.Verdict, lines int) {
 		for i, entry := range describeProblems(v, dir) {
 			// If the next step at the end of the output solves the problem, omit its own advice.
 			if v.Next.Covers(dir.Problems[i]) {
+				if isCrowded {
+					continue
+				}
 				entry.Next, entry.Advice = "", nil
 			}
 			// Skip repetitions: two damaged places of one file can have the same short text.

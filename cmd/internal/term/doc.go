@@ -18,8 +18,10 @@ type Doc struct {
 	// shortened to fit one screen. Append does not carry this over.
 	Data bool
 	// Short limits the document to ShortLines. Append does not carry this over, either.
-	Short  bool
-	blocks []block
+	Short bool
+	// FollowsMessages: the earlier messages of the run count among these lines.
+	FollowsMessages bool
+	blocks          []block
 }
 
 // A block is one of the types below, or a *Table.

@@ -85,7 +85,14 @@ func (d *Doc) Text(f Format) string {
 		f.Width = 0
 	}
 	if d.Short && f.Lines > 0 {
+		if d.FollowsMessages {
+			f.Lines = max(f.Lines-(Lines-ShortLines), 1)
+		}
 		f.Lines = min(f.Lines, ShortLines)
+	}
+	count := linesOf
+	if d.Short {
+		count = func(text string) int { return rowsOf(text, f) }
 	}
 	// Render with less and less detail, until the text fits into f.Lines.
 	for room := Roomy; ; room-- {
@@ -98,13 +105,31 @@ func (d *Doc) Text(f Format) string {
 			l.render(&r)
 		}
 		text := r.out.String()
-		if room == 0 || f.Lines == 0 || f.Verbose || d.Data || linesOf(text) <= f.Lines {
+		switch {
+		case f.Lines == 0 || f.Verbose || d.Data || count(text) <= f.Lines:
+			return text
+		case room == 0 && d.Short: // the empty lines go last
+			return strings.ReplaceAll(text, "\n\n", "\n")
+		case room == 0:
 			return text
 		}
 	}
 }
 
 func linesOf(text string) int { return strings.Count(text, "\n") }
+
+var colorCode = regexp.MustCompile(`\x1b\[\d+m`)
+
+// rowsOf is linesOf, but counts the rows into which a terminal wraps a long command.
+func rowsOf(text string, f Format) int {
+	rows := linesOf(text)
+	if f.Terminal && f.Width > 0 {
+		for line := range strings.SplitSeq(colorCode.ReplaceAllString(text, ""), "\n") {
+			rows += max(columnsOf(line)-1, 0) / f.Width
+		}
+	}
+	return rows
+}
 
 // A word is a piece of text that no line break divides.
 type word struct {

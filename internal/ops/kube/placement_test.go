@@ -55,7 +55,7 @@ func TestOnlyLocalVolumesAreLostWithTheirNodes(t *testing.T) {
 		if c.advice == lost {
 			continue
 		}
-		err = s.lacksNode(data, place, "")
+		err = s.lacksNode(data, place)
 		if advice := errs.Advice(err).String(); !transport.Refused(err) ||
 			!errors.Is(err, errUnscheduled) || !strings.Contains(advice, c.advice) {
 			t.Errorf("%+v: %v; %s", c, err, advice)

@@ -82,10 +82,10 @@ func (c *cluster) judgeUnscheduled(ctx context.Context, s *server, helper *pod,
 	if err := errs.Interrupted(ctx); err != nil {
 		return err
 	}
-	refusal = strings.TrimSuffix(cmp.Or(refusal, "no scheduler has answered"), ".")
 	if hasNoNode {
-		return s.lacksNode(data, place, refusal)
+		return s.lacksNode(data, place)
 	}
+	refusal = strings.TrimSuffix(cmp.Or(refusal, "no scheduler has answered"), ".")
 	if probeErr != nil {
 		refusal += ". The search for the volume's node has failed: " + errs.Reason(probeErr)
 	}
@@ -99,12 +99,12 @@ func (c *cluster) judgeUnscheduled(ctx context.Context, s *server, helper *pod,
 }
 
 // lacksNode returns the error for a server whose volume no living node can mount.
-func (s *server) lacksNode(data *claim, place placement, refusal string) error {
+func (s *server) lacksNode(data *claim, place placement) error {
 	const ifLost = ", and run the same command again. If the volume is permanently lost: " +
 		"docs/runbooks/kubernetes.md"
 	switch {
 	case data.isBlank() || place.isOnOneNode:
-		return s.cannotReach("no living node has its volume: "+refusal, volumeMayLive,
+		return s.cannotReach("no living node has its volume", volumeMayLive,
 			transport.ErrUnreachable)
 	case place.labels != "":
 		return s.cannotReach("its volume is not tied to one node, and its zone has no living node",

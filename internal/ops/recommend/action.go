@@ -45,11 +45,15 @@ type NextAction struct {
 	Steps []restart.Step
 	// Alternatives are the other ways, and what comes later, divided by hint.Or.
 	Alternatives hint.Message
+	// Details are for --verbose: the other ways in full.
+	Details hint.Message
 	// Choices are the ways to run recover. The advised one is the last.
 	Choices []choice.JSON
 
 	// DeclaresLost: Command gives up stores, so it must not be shown without its Conditions.
 	DeclaresLost bool
+	// ExplainsGone: the Conditions say why nodes of the deployment have not answered.
+	ExplainsGone bool
 	// ForbidsStart: no server may start before the action is done.
 	ForbidsStart bool
 
@@ -107,8 +111,11 @@ func (a NextAction) Instruction() hint.Message {
 	return joinAdvice(a.Conditions, hint.Say("%s: %s", a.Reason, a.Command))
 }
 
-// Text returns all of the action but its Steps, for an error or a page.
+// Text returns all of the action but its Steps, and Details, for an error.
 func (a NextAction) Text() hint.Message { return joinAdvice(a.Instruction(), a.Alternatives) }
+
+// InFull is Text with the Details, for a page.
+func (a NextAction) InFull() hint.Message { return joinAdvice(a.Details, a.Instruction()) }
 
 // CommandFirst is Text for programs, which take the command from the beginning.
 func (a NextAction) CommandFirst() hint.Message {

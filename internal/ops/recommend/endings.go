@@ -29,6 +29,9 @@ func (v *Verdict) AllowsStartAsItIs() bool {
 // startNoServer begins the advice against a start.
 const startNoServer = "do not start any server yet"
 
+// HasErrors tells whether a directory has an error, or they have one together.
+func (v *Verdict) HasErrors() bool { return slices.ContainsFunc(v.Obstacles(), isError) }
+
 // Obstacles returns the problems that speak against a start.
 func (v *Verdict) Obstacles() (found []problem.Problem) {
 	if v == nil {

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
 )
 
 // This file lists the missing stores, which the suggested recover names in --failed-stores. check
@@ -29,6 +30,8 @@ func (m MissingStore) String() string {
 	switch {
 	case m.ID == 0:
 		return fmt.Sprintf("%s (%s)", m.Node, m.Why)
+	case m.Why == nodestate.NoAnswer:
+		return fmt.Sprintf("store %d (%s)", m.ID, m.Node)
 	case m.Node != "":
 		return fmt.Sprintf("store %d (%s, %s)", m.ID, m.Node, m.Why)
 	case m.Address != "":
@@ -55,6 +58,8 @@ type Gone struct {
 	// WithoutAtResume is that list for a suggested resume. An empty member of PD whose host answers
 	// has no entry, because resume may need it for a new PD.
 	WithoutAtResume []string
+	// Causes say why nodes have not answered, each with its own advice.
+	Causes []error
 	// Class decides the exit status. It is nil if no node is gone.
 	Class error
 }

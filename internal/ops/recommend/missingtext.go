@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
@@ -33,6 +34,21 @@ func (c *recommender) adviseBringingServersBack() hint.Message {
 		how = "mount their volumes or add their directories"
 	}
 	return hint.Say("%s; if they still exist, %s, and check again", missing, how)
+}
+
+// adviseBeforeGivingUp is adviseBringingServersBack with the errors of the silent nodes.
+func (c *recommender) adviseBeforeGivingUp() hint.Message {
+	gone := c.Nodes.Gone
+	isOther := func(m MissingStore) bool { return m.Why != nodestate.NoAnswer }
+	advice := c.describeMissing()
+	if gone.Causes == nil || len(c.unusable) > 0 || slices.ContainsFunc(c.missing, isOther) {
+		advice = c.adviseBringingServersBack()
+	}
+	for _, err := range gone.Causes {
+		advice = joinAdvice(advice, hint.Say("%s. First try: %s", errs.Reason(err),
+			errs.Advice(err)))
+	}
+	return advice
 }
 
 // shownServers is how many servers a next step names.

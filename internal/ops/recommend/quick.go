@@ -41,14 +41,15 @@ func isSafeWithQuick(c choice.Choice) bool {
 	return c.Err == nil && len(c.Refusals)+len(c.Accepts) == 0
 }
 
-// adviseQuick says what --quick leaves out, and what it saves; nil if no command has that flag.
-func (c *recommender) adviseQuick() hint.Message {
-	const risk = "finds no damage and no difference in old SSTs. " + choice.QuickRisk
+// adviseQuick says what --quick leaves out, if the command has that flag. otherSpeed is the
+// alternative with or without it.
+func (c *recommender) adviseQuick() (risk, otherSpeed hint.Message) {
+	const leftOut = "finds no damage and no difference in old SSTs. " + choice.QuickRisk
 	if slices.Contains(hint.FlagNames(c.FlagsSharedWith("recover")), "quick") {
-		return hint.Words("with --quick, the command " + risk)
+		return hint.Words("with --quick, the command " + leftOut), nil
 	}
 	if !c.savesLongRead() {
-		return nil
+		return nil, nil
 	}
 	r := c.recovery
 	const readingLogs = time.Minute // the forecast counts only SSTs and blob files
@@ -57,13 +58,12 @@ func (c *recommender) adviseQuick() hint.Message {
 	if c.HasRunningStore() { // only a rehearsal knows how much --quick reads
 		quick = "a minute or more"
 	}
-	other := c.recoverCommand(c.missing, r.RecoverFlags, !c.advisesQuick())
 	if c.advisesQuick() {
 		return hint.Say("with --quick, the command takes %s, and %s. resume says how to read "+
-			"the SSTs later; to read them first, in %s: %s", quick, risk, all, other)
+				"the SSTs later", quick, leftOut),
+			hint.Say("or without --quick: read the SSTs first, in %s", all)
 	}
-	return hint.Say("the command takes %s. This one takes %s, but %s: %s", all, quick, risk,
-		other)
+	return nil, hint.Say("or with --quick: take %s instead of %s. That %s", quick, all, leftOut)
 }
 
 // listRereads returns the steps after a repair with --quick that this check has done.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -20,52 +21,71 @@ import (
 //   - --without has the nodes of a deployment that recover must not open. They are silent or empty
 //     (Gone.Without), or check has found their directories unusable.
 
-// chooseCaption stands above a list of repairs.
-const chooseCaption = "choose a repair. Each one asks for confirmation, and you can undo it " +
-	"until TiKV starts."
-
-// safeguards stands above a repair that is the only choice.
+// safeguards ends the reason of a repair.
 const safeguards = "The command asks for confirmation, and you can undo it until TiKV starts"
 
 // ifLost is the condition of an action that gives up the missing servers.
 const ifLost = "ONLY if they are permanently lost, "
 
+// nextRecover returns the recommended recover. Each other choice is a change of its flags.
 func (c *recommender) nextRecover() NextAction {
-	return NextAction{Kind: Recover, Reason: c.adviseRecover(), covers: isCuredByRecover,
-		DeclaresLost: len(c.missing) > 0, Choices: choice.Describe(c.recovery.choices(),
-			c.commandOf)}
+	r := c.recovery
+	bringBack := joinAdvice(c.adviseBeforeGivingUp(), c.adviseRaft())
+	next := do(Recover, r.Purpose()+". "+safeguards, c.commandOf(r.Choice))
+	if bringBack != nil {
+		next.Reason = hint.Words(ifLost + r.Purpose())
+	}
+	next.covers, next.Choices = isCuredByRecover, choice.Describe(r.choices(), c.commandOf)
+	next.DeclaresLost, next.ExplainsGone = len(c.missing) > 0, true
+	risk, otherSpeed := c.adviseQuick()
+	// The condition of the reason directly follows the names of the missing servers.
+	next = next.given(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(),
+		r.Warn(len(r.others) > 0), risk, c.announceLivingStores(), adviseRefusals(r.DryRun),
+		c.Nodes.Live.adviseStop(),
+		bringBack)
+	if c.isUnlocated() {
+		next.Details = hint.Words(c.Location.Doubt.String())
+	}
+	for _, other := range r.others {
+		next = next.or(hint.Words(other.Offer(c.describeChange(other))))
+		next.Details = joinAdvice(next.Details, other.Detail(c.commandOf(other)))
+	}
+	if r.possibleIdentities != nil {
+		next.Reason = c.adviseForEachCandidate()
+	}
+	return next.or(otherSpeed)
 }
 
-func (c *recommender) adviseRecover() hint.Message {
-	r := c.recovery
-	bringBack := joinAdvice(c.adviseBringingServersBack(), c.adviseRaft())
-	next := joinAdvice(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(), bringBack)
-	warnings := joinAdvice(c.adviseQuick(), c.announceLivingStores())
-	refusals := adviseRefusals(r.DryRun)
-	var decision hint.Message
-	switch {
-	case len(r.others) > 0:
-		decision = joinAdvice(hint.Words(chooseCaption),
-			joinAdvice(choice.List(r.choices(), c.commandOf, refusals)...))
-	case r.possibleIdentities != nil:
-	default:
-		decision = hint.Say("%s. %s: %s", r.purpose(), safeguards, c.commandOf(r.Choice))
+// describeChange says how the command of another choice differs from the recommended one.
+func (c *recommender) describeChange(other choice.Choice) string {
+	advised := c.recovery.Choice
+	var with, without, change []string
+	if to := other.ToTS(); to == "" {
+		without = []string{"--to-ts"}
+	} else {
+		with = []string{"--to-ts", to}
 	}
-	if len(r.others) == 0 {
-		warnings = joinAdvice(r.Explain(), warnings, refusals)
+	for _, name := range other.Forced() {
+		if !slices.Contains(advised.Forced(), name) {
+			with = append(with, "--force="+name)
+		}
 	}
-	warnings = joinAdvice(warnings, c.Nodes.Live.adviseStop())
-	// The condition directly follows the names of the missing servers.
-	const condition = "ONLY if they are permanently lost, "
-	switch {
-	case r.possibleIdentities != nil:
-		return joinAdvice(next, warnings, decision, c.adviseForEachCandidate())
-	case bringBack == nil:
-		return joinAdvice(next, warnings, decision)
-	case warnings == nil:
-		return joinAdvice(next, hint.Say(condition+"%s", decision))
+	for _, name := range advised.Forced() { // it would hide a refusal of the other choice
+		if slices.ContainsFunc(other.Refusals,
+			func(p problem.Record) bool { return p.Name == name }) {
+			without = append(without, "--force="+name)
+		}
 	}
-	return joinAdvice(next, hint.Words(condition+"continue:"), warnings, decision)
+	if c.advisesQuick() && !isSafeWithQuick(other) {
+		without = append(without, "--quick")
+	}
+	if with != nil {
+		change = append(change, "with "+strings.Join(with, " "))
+	}
+	if without != nil {
+		change = append(change, "without "+strings.Join(without, " "))
+	}
+	return strings.Join(change, " and ")
 }
 
 // adviseBeyondRecover names the errors that the command neither cures nor shows; nil without any.
@@ -80,19 +100,12 @@ func (c *recommender) adviseBeyondRecover() (next hint.Message) {
 	return next
 }
 
-func (r *recoverRehearsal) purpose() string {
-	if r.rewinds() {
-		return "repair the cluster, and rewind to the last consistent time"
-	}
-	return "repair the cluster"
-}
-
 // adviseForEachCandidate is for a directory that has lost its store id. Only the operator knows
 // which of the candidates it is. So each candidate gets a command that gives up the others.
 func (c *recommender) adviseForEachCandidate() hint.Message {
 	r := c.recovery
 	next := hint.Say("%s has lost its id. ONLY if the other stores are permanently lost, %s",
-		r.dirWithoutID, r.purpose())
+		r.dirWithoutID, r.Purpose())
 	for _, candidate := range r.possibleIdentities {
 		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.RecoverFlags, false)
 		next = joinAdvice(next, hint.Say("if it is %s: %s", candidate, command))

@@ -34,6 +34,9 @@ func (c *recommender) findWays(inPlace NextAction) Ways {
 
 // stateDoubt returns the reason for the doubt and the way of a copy, which precede the next action.
 func (c *recommender) stateDoubt(ways Ways) hint.Message {
+	if c.needsRecover() { // it starts no server, and its Details have the reason
+		return hint.Words("if this is a copy, start no server before you read " + relocation.Runbook)
+	}
 	if ways.IfCopy == nil {
 		return describeDoubt(c.Location.Doubt)
 	}

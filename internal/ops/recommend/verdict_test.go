@@ -212,15 +212,15 @@ func TestNextStep(t *testing.T) {
 		{"silentPD repaired", Resume, false, "resume"},
 		{"newerPD lost lost", Recover, false, plain + "$"}, // the survivor may just lag
 
-		{"lost lost early large", Recover, false, "60 s.*4 h.*" + plain + ".*" + quick + "$"},
-		{"lost lost early large tooLong", Recover, false, quick + ".*" + plain + "$"},
+		{"lost lost early large", Recover, false, "60 s.*" + quick + "; or without --quick.*4 h$"},
+		{"lost lost early large tooLong", Recover, false, plain + "; or with --quick"},
 		{"lost lost early large damaged", Recover, true, plain + "$"},
 		{"lost lost early small", Recover, false, plain + "$"},
 		{"lost lost large", Recover, false, "permanently lost, repair.*" + plain + "$"},
 		{"lost lost running large", Recover, false,
-			"4 h.*a minute or more.*2,3 --quick.*2,3 --pd /pd /s1$"},
+			plain + "; or with --quick.*a minute or more instead of 4 h"},
 		{"lost lost running small", Recover, false,
-			"continue:; [^-]*tikv-repair recover --failed-stores 2,3 --pd /pd /s1$"},
+			"stops the entire cluster; missing[^-]*tikv-repair " + plain + "$"},
 	} {
 		v := play(t, strings.Fields(c.events)...)
 		says := v.Next.Text().String()
