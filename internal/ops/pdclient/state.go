@@ -143,8 +143,8 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Clu
 		return nil, err
 	}
 	// The persisted configuration lacks values that PD takes from its file.
-	var config json.RawMessage
-	if err := c.get(ctx, "config", &config); err != nil {
+	config, err := c.readLeaderConfig(ctx)
+	if err != nil {
 		return nil, err
 	}
 	keys = slices.DeleteFunc(keys, func(kv etcd.KV) bool {
@@ -170,6 +170,29 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Clu
 		}
 	}
 	return &e.ClusterState, nil
+}
+
+// readLeaderConfig returns the configuration, with the leader's value of each section that pd.Live
+// reads.
+//
+// A follower forwards each request to the leader, except the one for the entire configuration. It
+// answers that from its own outdated copy, and takes only "schedule" and "replication" from the
+// leader. Source: tikv/pd release-8.5 server/api/config.go, pkg/utils/apiutil/serverapi.
+func (c *Client) readLeaderConfig(ctx context.Context) ([]byte, error) {
+	config := map[string]json.RawMessage{}
+	if err := c.get(ctx, "config", &config); err != nil {
+		return nil, err
+	}
+	for _, section := range []string{"cluster-version", "replication-mode"} {
+		var value json.RawMessage
+		if err := ignoreNotFound(c.get(ctx, "config/"+section, &value)); err != nil {
+			return nil, err
+		}
+		if value != nil && config != nil {
+			config[section] = value
+		}
+	}
+	return json.Marshal(config)
 }
 
 // keysPerPage keeps an answer below 4 MiB, the limit of the gateway in PD 5.4 and 6.1.
