@@ -48,10 +48,11 @@ func (c *recommender) chooseNext() NextAction {
 	}
 	if c.needsRecover() {
 		c.weighUnrehearsed()
-		if c.advisesOnlineRecovery() {
+		obstacle := c.findOnlineObstacle()
+		if obstacle == noObstacle {
 			return c.nextOnlineRecovery()
 		}
-		return c.nextRecover().given(c.warnOfOnlineBlocker())
+		return c.nextRecover().given(c.explainOnlineObstacle(obstacle))
 	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
 		if start := c.nextStart(isAboutMissing); start.Exists() {

@@ -24,86 +24,95 @@ const onlineRecoveryPath = "admin/unsafe/remove-failed-stores"
 // partialShown is how many partially committed transactions the steps name.
 const partialShown = 3
 
-// advisesOnlineRecovery tells whether PD's online recovery is a smaller step than recover.
-func (c *recommender) advisesOnlineRecovery() bool {
-	return c.allowsOnlineRecovery() && c.findOnlineBlocker() == nil
-}
+// onlineObstacle is a reason not to offer the online recovery.
+type onlineObstacle int
 
-// allowsOnlineRecovery tells whether the outage is one for PD's online recovery.
-func (c *recommender) allowsOnlineRecovery() bool {
+const (
+	noObstacle onlineObstacle = iota
+	// notServing: the outage is not one of a running cluster in which regions have no quorum.
+	notServing
+	storeIsUnfit
+	logsAreUnread
+	needsRewind
+	releaseIsOld
+	regionIsGone // PD would replace it by an empty one, and would not ask
+	idIsUnknown
+	hasTwoSites
+	// With these, the recovery of some releases does not end. PD has then removed the stores
+	// permanently, and the regions still have no quorum.
+	tiflashBlocks
+	mergeBlocks
+)
+
+// findOnlineObstacle returns the first reason why recover is needed although PD could remove the
+// failed stores without a stop.
+func (c *recommender) findOnlineObstacle() onlineObstacle {
 	r, live := c.recovery, c.Nodes.Live
-	if !c.noQuorum || r.survey == nil || r.rewinds() || live == nil || live.PD == nil {
-		return false
+	if !c.noQuorum || !c.HasRunningStore() || live == nil || live.PD == nil || live.Holds ||
+		c.hasLostPDQuorum() {
+		return notServing
 	}
-	damaged, down := c.findDamagedAndDown()
-	allServe := len(damaged)+len(down) == 0 && !live.Holds && !c.hasLostPDQuorum()
 	// The cluster version is that of the oldest store, and PD is upgraded before the stores.
 	version, err := compat.Parse(live.PD.ClusterVersion)
-	// PD would replace a region without a replica by an empty one, and would not ask.
-	keepsAllRegions := r.survey.Summary.Created == 0 &&
-		!slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.ClusterGap])
-	knowsAllIDs := !slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == 0 })
-	// Only PD's files tell whether a DR Auto-Sync site was in sync, or needs a rewind.
-	hasOneSite := live.PD.Sites == nil
-	return allServe && err == nil && version.HasOnlineRecovery() && keepsAllRegions &&
-		knowsAllIDs && hasOneSite
-}
-
-// onlineBlocker is a kind of region on which the online recovery of some releases does not end. PD
-// has then removed the stores permanently, and the regions still have no quorum.
-type onlineBlocker struct {
-	what, issue string
-	isFixedIn   func(compat.Version) bool
-	blocks      func(raftstate.RegionLocalState) bool
-}
-
-// findOnlineBlocker returns a known fault of the release that a surviving region can trigger; nil
-// if there is none. allowsOnlineRecovery must be true.
-func (c *recommender) findOnlineBlocker() *onlineBlocker {
-	pd := c.Nodes.Live.PD
-	hasPeerOn := func(r raftstate.RegionLocalState, stores []uint64) bool {
-		return slices.ContainsFunc(r.Region.Peers,
-			func(p raftstate.Peer) bool { return slices.Contains(stores, p.StoreID) })
+	isNoTombstone := func(s raftstate.PeerState) bool { return s != raftstate.Tombstone }
+	isMerging := func(s raftstate.PeerState) bool { return s == raftstate.Merging }
+	switch damaged, down := c.findDamagedAndDown(); {
+	case len(damaged)+len(down) > 0:
+		return storeIsUnfit
+	case r.survey == nil:
+		return logsAreUnread
+	case r.rewinds():
+		return needsRewind
+	case err != nil || !version.HasOnlineRecovery():
+		return releaseIsOld
+	case r.survey.Summary.Created > 0,
+		slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.ClusterGap]):
+		return regionIsGone
+	case slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == 0 }):
+		return idIsUnknown
+	case live.PD.Sites != nil:
+		return hasTwoSites
+	case !version.RecoversOnlineWithTiFlash() && c.hasReplicaWithPeerOn(
+		pdstate.TiFlashIDs(live.PD.Stores), isNoTombstone):
+		return tiflashBlocks
+	case !version.RecoversOnlineWithMerge() && // a merge on the survivors alone ends by itself
+		c.hasReplicaWithPeerOn(c.listMissingIDs(), isMerging):
+		return mergeBlocks
 	}
-	tiflash, lost := pdstate.TiFlashIDs(pd.Stores), c.listMissingIDs()
-	version, _ := compat.Parse(pd.ClusterVersion)
-	for _, b := range []onlineBlocker{
-		{"TiFlash replicas", "tikv#18197", compat.Version.RecoversOnlineWithTiFlash,
-			func(r raftstate.RegionLocalState) bool {
-				return r.State != raftstate.Tombstone && hasPeerOn(r, tiflash)
-			}},
-		// A merge on the surviving stores alone ends by itself.
-		{"an unfinished region merge", "tikv#15580", compat.Version.RecoversOnlineWithMerge,
-			func(r raftstate.RegionLocalState) bool {
-				return r.State == raftstate.Merging && hasPeerOn(r, lost)
-			}},
-	} {
-		if b.isFixedIn(version) {
-			continue
-		}
-		for _, store := range c.usable {
-			for _, region := range store.Pack().Regions {
-				if b.blocks(region) {
-					return &b
-				}
+	return noObstacle
+}
+
+// hasReplicaWithPeerOn tells whether a replica in a given state has a peer on some stores.
+func (c *recommender) hasReplicaWithPeerOn(stores []uint64,
+	is func(raftstate.PeerState) bool) bool {
+	isOnStores := func(p raftstate.Peer) bool { return slices.Contains(stores, p.StoreID) }
+	for _, store := range c.usable {
+		for _, r := range store.Pack().Regions {
+			if is(r.State) && slices.ContainsFunc(r.Region.Peers, isOnStores) {
+				return true
 			}
 		}
 	}
-	return nil
+	return false
 }
 
-// warnOfOnlineBlocker says why check does not recommend the online recovery, if only a fault of the
-// release is against it. Otherwise it returns nil.
-func (c *recommender) warnOfOnlineBlocker() hint.Message {
-	if !c.allowsOnlineRecovery() {
+// explainOnlineObstacle says why a cluster that serves is to be stopped; nil for any other cluster.
+func (c *recommender) explainOnlineObstacle(o onlineObstacle) hint.Message {
+	if o == notServing {
 		return nil
 	}
-	b := c.findOnlineBlocker()
-	if b == nil {
-		return nil
-	}
-	return hint.Words("do not use PD's online recovery: the cluster has " + b.what +
-		", which can block it in TiKV " + c.Nodes.Live.PD.ClusterVersion + " (" + b.issue + ")")
+	release := "TiKV " + cmp.Or(c.Nodes.Live.PD.ClusterVersion, "of an unknown release")
+	return hint.Words("do not use PD's online recovery: " + map[onlineObstacle]string{
+		storeIsUnfit:  "a surviving store is damaged, or does not run",
+		logsAreUnread: "check could not tell whether a rewind is needed",
+		needsRewind:   "it cannot rewind",
+		releaseIsOld:  "it needs v6.1 or later, and PD reports " + release,
+		regionIsGone:  "a region has no replica left, and PD would silently make an empty one",
+		idIsUnknown:   "the id of a missing store is unknown",
+		hasTwoSites:   "only PD's files show whether the DR Auto-Sync site was in sync",
+		tiflashBlocks: "TiFlash replicas can block it in " + release + " (tikv#18197)",
+		mergeBlocks:   "an unfinished region merge can block it in " + release + " (tikv#15580)",
+	}[o])
 }
 
 // listMissingIDs returns the ids of the missing stores, as far as they are known.

@@ -2,6 +2,7 @@ package recommend
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -22,7 +23,7 @@ func newServingWorld() *world {
 	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	end, lost := mvcc.FromTime(now, false), mvcc.FromTime(now.Add(-time.Hour), false)
 	w.outage = &report.Outage{LagIsProven: true, Stopped: lost, ConsistentTS: lost - 1,
-		LastServed: end, Newest: end}
+		Consistent: report.Tradeoff{Cures: 1, Deletes: 7000}, Newest: end}
 	w.stores, w.pds = w.stores[:1], nil
 	w.stores[0].Result.Running, w.Location.Kind = true, relocation.Same
 	w.Nodes.Live = &Live{Running: []string{"/s1"}, PDRuns: true,
@@ -64,12 +65,15 @@ func TestCheckpointInRunningPDExtendsTheLoss(t *testing.T) {
 	}
 }
 
-// Each obstacle leads to recover, and only one to a rewind.
+var whyNotOnline = regexp.MustCompile(`do not use PD's online recovery: \w`)
+
+// Each obstacle leads to recover, and only one to a rewind. A cluster that serves gets the reason.
 func TestObstaclesToOnlineRecovery(t *testing.T) {
 	const rewinds = "nothing was served"
 	for name, change := range map[string]func(*world){
-		rewinds:           func(w *world) { w.outage.LastServed = 0 },
+		rewinds:           func(w *world) { w.outage.Consistent.Deletes = 0 },
 		"an old release":  func(w *world) { w.Nodes.Live.PD.ClusterVersion = "6.0.0" },
+		"no release":      func(w *world) { w.Nodes.Live.PD.ClusterVersion = "0.0.0" },
 		"a silent PD":     func(w *world) { w.Nodes.Live.PD = nil },
 		"DR Auto-Sync":    func(w *world) { w.Nodes.Live.PD.Sites = new(pdstate.Sites) },
 		"held servers":    func(w *world) { w.Nodes.Live.Holds = true },
@@ -86,6 +90,10 @@ func TestObstaclesToOnlineRecovery(t *testing.T) {
 		w := newServingWorld()
 		change(w)
 		next := w.decide(t).Next
+		serves := w.stores[0].Result.Running && w.Nodes.Live.PD != nil && !w.Nodes.Live.Holds
+		if saysWhy := whyNotOnline.MatchString(next.Conditions.String()); saysWhy != serves {
+			t.Errorf("%s: the conditions are %q", name, next.Conditions)
+		}
 		if next.Kind != Recover ||
 			strings.Contains(next.Choices[len(next.Choices)-1].Command, "--to-ts") !=
 				(name == rewinds) {
