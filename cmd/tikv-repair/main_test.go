@@ -23,6 +23,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/faults"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
@@ -95,6 +96,10 @@ func scripts(t *testing.T) testscript.Params {
 					with = append(with, fixtures.WithPD())
 				}
 				fixtures.DirAt(t, args[0], ts.MkAbs(args[1]), with...)
+			},
+			// timeless prints the last output again, without what depends on the clock.
+			"timeless": func(ts *testscript.TestScript, _ bool, _ []string) {
+				fmt.Fprint(ts.Stdout(), faults.Timeless(ts.ReadFile("stdout")))
 			},
 			// shop DIR makes a store with a database of TiDB.
 			"shop": func(ts *testscript.TestScript, neg bool, args []string) {

@@ -164,7 +164,7 @@ func (p *person) judgeResult() {
 	v.judgeSummaries()
 	v.judgeReceipts()
 	v.judgePrice()
-	v.judgeHealthyCommits()
+	v.judgeChoice()
 	v.judgeOffers()
 	w, err := start(fixtures.Disk(p.mem), p.dirs())
 	var records map[slot]string

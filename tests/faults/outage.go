@@ -151,6 +151,7 @@ const (
 	ofPower
 	ofSteps
 	ofShared
+	ofAftermath
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -12,10 +13,7 @@ import (
 )
 
 // If two of five stores die, only some regions lose their quorum. The others accept commits until
-// an operator arrives. This file adds that wait to a life, and demands that its commits stay,
-// however long ago the applications have stopped.
-
-const healthyCommitLost findingKind = "the recommended repair deletes healthy commits"
+// an operator arrives. This file adds that wait to a life. weighing.go judges the repair.
 
 // partialOutage is the end of a life in which two stores die, and the others keep serving.
 type partialOutage struct {
@@ -25,6 +23,15 @@ type partialOutage struct {
 	// isProven: that region has their primary keys, so the raft logs of the others name them.
 	isProven bool
 	quiet    quietEnd
+	after    aftermath
+	// partial are the commits of the missed transactions, and served those of the wait.
+	partial []mvcc.TS
+	served  []rowCommit
+}
+
+type rowCommit struct {
+	row    string
+	commit mvcc.TS
 }
 
 // quietEnd is the time after the applications have stopped, in which only TiDB itself commits.
@@ -43,7 +50,7 @@ func drawQuietEnd(r *rand.Rand) quietEnd {
 }
 
 // addPartialOutage ends a life with a partialOutage. One in four keeps its other faults.
-func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd) {
+func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd, after aftermath) {
 	l := o.life
 	rows := l.writableRows()
 	var cut string
@@ -81,7 +88,8 @@ func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd) {
 	}
 	l.partial = &partialOutage{missed: choose(r, []int{0, 1, 1, 15}), isProven: oneIn(r, 2),
 		wait: choose(r, []time.Duration{20 * time.Second, 90 * time.Second, 8 * time.Minute,
-			12 * time.Minute, time.Hour}), quiet: quiet}
+			12 * time.Minute, time.Hour}), quiet: quiet, after: after}
+	l.partial.missed = cmp.Or(after.missed, l.partial.missed)
 	writeBoth := func(times int) {
 		for i := range times {
 			value := fmt.Sprint("value ", i, " of ", times)
@@ -99,21 +107,28 @@ func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd) {
 	writeBoth(choose(r, []int{3, 20})) // only 20 make the region busy
 	l.stores[survivor].cutOff = map[uint64]mvcc.TS{l.logOf(cut).ID: l.now}
 	writeBoth(l.partial.missed)
+	l.partial.partial = slices.Clone(l.commits[len(l.commits)-l.partial.missed:])
 
 	const commits = 20
 	l.pace = l.partial.wait / (2 * commits) // each takes two timestamps
+	if after.onlyHeartbeat {
+		healthy = healthy[:1]
+	}
 	for i := range commits {
-		l.transact([]rowWrite{{choose(r, healthy), fmt.Sprint("healthy ", i)}})
+		row := choose(r, healthy)
+		l.transact([]rowWrite{{row, fmt.Sprint("healthy ", i)}})
+		l.partial.served = append(l.partial.served, rowCommit{row, l.now})
 	}
 	if quiet.length != 0 {
 		l.fallQuiet(quiet, hasQuorum)
 	}
-	if !oneIn(r, 4) {
+	if !oneIn(r, 4) || after != (aftermath{}) {
 		o.blows = nil
 	}
 	for _, store := range lost {
 		o.loseStore(store)
 	}
+	o.addLateFault(r, survivor, lost)
 }
 
 // startTiDB gives a life a schema if it has none, and tells whether TiDB can write its counter of
@@ -153,20 +168,12 @@ func (l *life) fallQuiet(quiet quietEnd, hasQuorum func(*regionLog) bool) {
 	}
 }
 
-// judgeHealthyCommits demands that the recommended repair rewinds nothing after a wait of over a
-// minute. Further faults can take the quorum of the regions that have served.
-func (v *verdict) judgeHealthyCommits() {
-	const lostStores = 2
-	p := v.life.partial
-	if p != nil && p.wait > time.Minute && len(v.landed) == lostStores && v.pastes &&
-		v.at != mvcc.MaxTS {
-		v.find(healthyCommitLost, "it rewinds %s", v.life.now.Time().Sub(v.at.Time()))
-	}
-}
-
 func (p *partialOutage) String() string {
 	s := fmt.Sprintf("%s of service after the outage (%d missed transactions; proven: %t)",
 		p.wait, p.missed, p.isProven)
+	if p.after.onlyHeartbeat {
+		s += ", only of a heartbeat row"
+	}
 	if p.quiet.length != 0 {
 		s += fmt.Sprintf(", then quiet for %s (logs are compacted: %t)", p.quiet.length,
 			p.quiet.compactsLogs)

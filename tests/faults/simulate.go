@@ -121,6 +121,8 @@ const (
 	badLinks Variant = "links:"
 	// serving is pasting after a partial outage: see serving.go.
 	serving Variant = "serving:"
+	// weighing is serving with an aftermath: see weighing.go.
+	weighing Variant = "weighing:"
 	// flaky: each repair is first planned on a disk whose reads can fail.
 	flaky Variant = "flaky:"
 	// reading: the operator repairs nothing, and reads the rows. See reading.go.
@@ -154,17 +156,22 @@ func (s Seeds) ageOf(seed uint64) age {
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	a, from := s.ageOf(seed), origins
 	a.hasLedger = s.Variant == reading
-	if s.Variant == serving {
+	isPartial := s.Variant == serving || s.Variant == weighing
+	if isPartial {
 		a.hasLastID, from = true, []string{wideFixture}
 	}
 	o := drawOutage(t, seed, a, from)
 	o.variant = s.Variant
-	if s.Variant == serving {
+	if isPartial {
 		var quiet quietEnd
+		var after aftermath
+		if s.Variant == weighing {
+			after = drawAftermath(stream(seed, ofAftermath))
+		}
 		if !s.NoLull {
 			quiet = drawQuietEnd(stream(seed, ofLull))
 		}
-		o.addPartialOutage(stream(seed, ofPartialOutage), quiet)
+		o.addPartialOutage(stream(seed, ofPartialOutage), quiet, after)
 	} else {
 		if !s.NoLull {
 			o.addLull(stream(seed, ofLull))
@@ -215,7 +222,8 @@ func ParseSeeds(text string) (s Seeds, err error) {
 		text, s.NoDDL = strings.CutPrefix(text, noDDLPrefix)
 	}
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
-	for _, v := range []Variant{pasting, badLinks, serving, flaky, reading, tired, shared} {
+	for _, v := range []Variant{pasting, badLinks, serving, weighing, flaky, reading, tired,
+		shared} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
 			text, s.Variant = rest, v
 			break

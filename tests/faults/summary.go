@@ -32,6 +32,7 @@ type lossSummary struct {
 	Missing *struct {
 		Since        mvcc.TS `json:"since_ts"`
 		Until        mvcc.TS `json:"until_ts"`
+		Latest       mvcc.TS `json:"latest_ts"`
 		OnLostStores bool    `json:"on_lost_stores"`
 	} `json:"missing_commits"`
 }
@@ -45,6 +46,18 @@ var (
 )
 
 const summaryLabels = `(?:unchecked|certain|possible|unlikely|deleted|period|copies|accepted)`
+
+// Timeless removes the upper bound of the period from a loss summary. That bound is the time of the
+// command, so it is all that may differ between check and its repair.
+func Timeless(screen string) string {
+	screen = twoBounds.ReplaceAllString(screen, "$1 or longer$2")
+	return onlyUpperBound.ReplaceAllString(screen, "$1$2")
+}
+
+var (
+	twoBounds      = regexp.MustCompile(`( on, for \S+(?: days)?) to \S+(?: days)?(\. Those)`)
+	onlyUpperBound = regexp.MustCompile(`( on), for at most \S+(?: days)?(\. Those)`)
+)
 
 func unwrap(text string) string { return strings.Join(strings.Fields(text), " ") }
 
@@ -71,7 +84,7 @@ func (p *person) repeatAsDryRun(before *vfs.MemFS, args []string, end screen) fu
 		page, _, _ := strings.Cut(string(store{p.t, mem, ""}.read(pageFile)), `id="h-output"`)
 		page = unwrap(html.UnescapeString(htmlTag.ReplaceAllString(page, "")))
 		for _, line := range summaryLabel.Split(found[1], -1) {
-			if !strings.Contains(page, unwrap(line)) {
+			if !strings.Contains(Timeless(page), Timeless(unwrap(line))) {
 				p.find(summariesDiffer, "the page is missing %q", unwrap(line))
 			}
 		}
@@ -85,7 +98,7 @@ func (p *person) judgeSummaryOfCheck(checked, repaired screen, isAsPrinted bool)
 	announced, all := checked.summaries(), repaired.summaries()
 	switch {
 	case len(all) == 0: // mend has lost nothing
-	case isAsPrinted && !slices.Equal(announced, all[:1]):
+	case isAsPrinted && (len(announced) != 1 || Timeless(announced[0]) != Timeless(all[0])):
 		p.find(summariesDiffer, "check has %q, and its command %q", announced, all[0])
 	case checked.says("repair: none") && !repaired.says("Data loss: none"):
 		p.find(summariesDiffer, "check announces no loss, and its command has %q", all[0])
@@ -159,7 +172,8 @@ func (v *verdict) judgeSummarized(row string, lost version, fate plan.Fate) {
 	}
 	m := s.Missing
 	isInPeriod := m != nil && lost.commit > m.Since &&
-		(m.Until == 0 || m.OnLostStores || lost.commit <= m.Until)
+		(m.Until == 0 || m.OnLostStores || lost.commit <= m.Until) &&
+		(m.Latest == 0 || lost.commit <= m.Latest)
 	switch {
 	case !isNamed && !hasKeyRange && (table != 0 || !isInPeriod):
 		v.find(notSummarized, "%s has lost %s, and its table is not named", describeRow(row), lost)

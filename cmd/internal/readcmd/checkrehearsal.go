@@ -113,6 +113,7 @@ func (r rehearser) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
 func (r rehearser) newOptions(command string, out *choice.DryRun,
 	forced []string) repair.ClusterOptions {
 	planner := plan.Options{PlanID: command + "-rehearsal", Tool: r.Version,
+		Made:      r.run.compareOptions.Now.UTC().Format(time.RFC3339),
 		SafePoint: r.run.options.SafePoint, Forced: forced}
 	// The real command will stop PD and read its files, but the rehearsal cannot. So it accepts an
 	// unknown GC safe point, and takes the stores of TiFlash from PD's answer over the network.

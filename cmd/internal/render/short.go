@@ -254,9 +254,14 @@ func describePeriod(p *loss.Period) string {
 		return "commits that reached only the lost stores may be missing. Their time is unknown"
 	}
 	words := "commits may be missing from " + p.SinceTime + " on"
-	if length := humanize.Between(p.Since, p.Until); p.Until > p.Since && p.OnLostStores {
+	switch length := humanize.Between(p.Since, p.Until); {
+	case p.Until > p.Since && p.Latest != 0:
+		words += ", for " + length + " to " + humanize.Between(p.Since, p.Latest)
+	case p.Latest != 0:
+		words += ", for at most " + humanize.Between(p.Since, p.Latest)
+	case p.Until > p.Since && p.OnLostStores:
 		words += ", for " + length + " or longer"
-	} else if p.Until > p.Since {
+	case p.Until > p.Since:
 		words += ", for at most " + length
 	}
 	if p.OnLostStores {

@@ -61,7 +61,7 @@ func mergePeriods(a, b *Period) *Period {
 	if !onLostStores && min(a.Until, b.Until) == 0 { // one end is unknown
 		until = 0
 	}
-	return NewPeriod(min(a.Since, b.Since), until, onLostStores)
+	return NewPeriod(min(a.Since, b.Since), until, onLostStores).EndBy(max(a.Latest, b.Latest))
 }
 
 // Accept returns s with more accepted problems.

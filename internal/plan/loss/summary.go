@@ -127,11 +127,24 @@ type Period struct {
 	// OnLostStores: some commits may have reached only the lost stores. Until is then the last time
 	// at which the cluster is known to have worked, and the period can be longer.
 	OnLostStores bool `json:"on_lost_stores,omitempty"`
+	// Latest then limits the period: it is the time at which the stores were declared lost. No file
+	// of a survivor shows how long they have worked without it. 0: unknown.
+	Latest     mvcc.TS `json:"latest_ts,omitempty"`
+	LatestTime string  `json:"latest_time,omitempty"`
 }
 
 // NewPeriod returns a Period with its times.
 func NewPeriod(since, until mvcc.TS, onLostStores bool) *Period {
-	return &Period{since, since.RFC3339(), until, until.RFC3339(), onLostStores}
+	return &Period{Since: since, SinceTime: since.RFC3339(), Until: until,
+		UntilTime: until.RFC3339(), OnLostStores: onLostStores}
+}
+
+// EndBy sets Latest, and returns p. It ignores a time inside the period, which a wrong clock gives.
+func (p *Period) EndBy(latest mvcc.TS) *Period {
+	if latest > max(p.Since, p.Until) {
+		p.Latest, p.LatestTime = latest, latest.RFC3339()
+	}
+	return p
 }
 
 // IsEmpty tells whether the repair is known to lose nothing. It may still have accepted problems.

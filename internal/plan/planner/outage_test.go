@@ -1,11 +1,13 @@
 package planner
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -76,44 +78,96 @@ func planOutage(t *testing.T, in report.Input, o plan.Options,
 	}
 }
 
-func TestServiceIsDecidedByCountedCommits(t *testing.T) {
-	stopped, late := beforeOutage(5*time.Minute), beforeOutage(time.Minute)
-	commitsIn := func(table int64) *report.NewerTxns {
-		newer := &report.NewerTxns{Sample: new(txn.Sample),
-			Last: []report.LastCommit{{RegionID: uint64(table), Table: table, TS: late}}}
-		newer.Sample.Add(late - 1)
+func TestTradeoffIsCounted(t *testing.T) {
+	stopped := beforeOutage(5 * time.Minute)
+	// commits returns 30 commits that update some rows in turn, a second apart from a time on.
+	commits := func(table int64, rows int, since time.Duration) *report.NewerTxns {
+		newer := &report.NewerTxns{Sample: new(txn.Sample), Changes: new(txn.Changes)}
+		for i := range 30 {
+			commit := beforeOutage(since - time.Duration(i)*time.Second)
+			newer.Sample.Add(commit - 1)
+			newer.Changes.Add(append(keyrange.RowSpan(table).Start, byte(i%rows)), commit,
+				mvcc.Peeked{Type: mvcc.WritePut, StartTS: commit - 1})
+		}
 		return newer
 	}
-	type facts struct {
-		stopped, served mvcc.TS
-		uncounted       bool
-	}
-	quorum, noQuorum := []uint64{1}, []uint64{1, 2, 3}
+	const uncounted = -1
 	for name, c := range map[string]struct {
-		stores []uint64
-		newer  *report.NewerTxns
-		want   facts
+		newer *report.NewerTxns
+		want  int64
 	}{
-		"user data":                {quorum, commitsIn(otherTable), facts{stopped, late, false}},
-		"only TiDB's lease":        {quorum, commitsIn(leaseTable), facts{stopped, 0, false}},
-		"a region without quorum":  {noQuorum, commitsIn(otherTable), facts{late, 0, false}},
-		"no answer":                {quorum, nil, facts{stopped, 0, true}},
-		"no answer, and no quorum": {noQuorum, nil, facts{stopped, 0, false}},
-		"the answer of an older release": {quorum,
-			&report.NewerTxns{Sample: commitsIn(otherTable).Sample}, facts{stopped, 0, true}},
+		"user data":             {commits(otherTable, 30, time.Minute), 30},
+		"a heartbeat":           {commits(otherTable, 1, time.Minute), 1},
+		"only TiDB's lease":     {commits(leaseTable, 30, time.Minute), 0},
+		"right after the stop":  {commits(otherTable, 30, 299*time.Second), 20},
+		"no answer":             {nil, uncounted},
+		"an old release counts": {&report.NewerTxns{Sample: new(txn.Sample)}, uncounted},
 	} {
-		in, options := newOutage(c.stores...)
-		// A typed recovery point before the lag needs no price of the consistent time.
-		for _, options.ToTS = range []mvcc.TS{0, beforeOutage(time.Hour)} {
-			if options.ToTS != 0 && len(c.stores) > 1 {
-				continue // without a quorum, nothing needs the count
-			}
-			in.Stores[0].ToTS = options.ToTS
-			o := planOutage(t, in, options, c.newer)
-			if got := (facts{o.Stopped, o.LastServed, o.Uncounted}); got != c.want {
-				t.Errorf("%s, T %d: %+v, want %+v", name, options.ToTS, got, c.want)
+		// The commits are consistent, whether their regions still have a quorum or not.
+		for _, stores := range [][]uint64{{1}, {1, 2, 3}} {
+			in, options := newOutage(stores...)
+			// A typed recovery point before the lag needs no price of the consistent time.
+			for _, options.ToTS = range []mvcc.TS{0, beforeOutage(time.Hour)} {
+				in.Stores[0].ToTS = options.ToTS
+				o := planOutage(t, in, options, c.newer)
+				if o.Stopped != stopped || o.Uncounted != (c.want == uncounted) ||
+					o.Consistent != (report.Tradeoff{Cures: 1, Deletes: max(c.want, 0)}) {
+					t.Errorf("%s, stores %d, T %d: %+v", name, stores, options.ToTS, o)
+				}
 			}
 		}
+	}
+}
+
+// The logs name only the last transaction that a busy replica has missed in five minutes.
+func TestLongLagIsEstimatedByThePace(t *testing.T) {
+	in, options := newOutage(1, 2, 3)
+	in.Activity[0].Busy, in.Activity[0].PauseMS = true, 100
+	in.Logged[0].StartTS, in.Logged[0].CommitTS = beforeOutage(time.Second)-1, beforeOutage(time.Second)
+	if o := planOutage(t, in, options, nil); o.Consistent.Cures != 1500 {
+		t.Errorf("%+v", o)
+	}
+}
+
+// newCopies returns two stores that were copied five seconds apart, five minutes after a
+// transaction was left partial. The earlier one has the only replica of leaseTable.
+func newCopies() (report.Input, plan.Options) {
+	in, options := newOutage(1, 4)
+	earlier := *in.Stores[0]
+	earlier.StoreID, earlier.MaxTS = 4, beforeOutage(5*time.Second)
+	earlier.NewestCommit = earlier.MaxTS
+	in.Stores = append(in.Stores, &earlier)
+	lease, behind := in.Peers[2], *in.Peers[1].PeerRecords
+	lease.StoreID, lease.Region.Peers = 4, lease.Region.Peers[1:]
+	in.Peers = append(in.Peers, &report.PeerReport{StoreID: 4, PeerRecords: &behind})
+	n := &in.Peers[1].RaftNumbers // only the later copy has this committed entry
+	n.Applied, n.Last, n.Commit, n.HardCommit, n.Truncated.Index = 10, 10, 10, 10, 10
+	return in, options
+}
+
+func TestCopiesAreRewoundToWhereTheyDiverge(t *testing.T) {
+	diverged := func(ts mvcc.TS) bool {
+		return ts > beforeOutage(15*time.Second) && ts < beforeOutage(5*time.Second)
+	}
+	// The original still lacks a quorum, so its old partial transaction is one of two choices.
+	in, options := newCopies()
+	if o := planOutage(t, in, options, nil); !o.Unsynced || !diverged(o.ShortTS) ||
+		o.ConsistentTS > beforeOutage(5*time.Minute) || o.Consistent.Cures != 1 {
+		t.Errorf("without a quorum: %+v", o)
+	}
+
+	// PD's online recovery has removed the lost peers.
+	in.Peers[0].Region.Peers, options.FailedStores = in.Peers[0].Region.Peers[:1], nil
+	o := planOutage(t, in, options, nil)
+	if !o.Unsynced || !diverged(o.ConsistentTS) {
+		t.Fatalf("after the online recovery: %+v", o)
+	}
+	options.ToTS = o.ConsistentTS
+	in.Stores[0].ToTS, in.Stores[1].ToTS = o.ConsistentTS, o.ConsistentTS
+	p, problems := Make(in, options)
+	if len(p.Verdict().Partial) != 1 || slices.ContainsFunc(problems,
+		func(p problem.Problem) bool { return p.Name() == "torn-transactions" }) {
+		t.Errorf("the rewind lists %v, with the problems %v", p.Verdict().Partial, problems)
 	}
 }
 

@@ -114,16 +114,8 @@ type TimeQuery struct {
 // NewerTxns answers AskNewer.
 type NewerTxns struct {
 	Sample *txn.Sample `json:"newer,omitempty"`
-	// Last has a line for each table of each region that these transactions have changed, sorted.
-	// It is nil only in the answers of older releases.
-	Last []LastCommit `json:"last_commits,omitzero"`
-}
-
-// LastCommit is the newest Put or Delete of one table in one region.
-type LastCommit struct {
-	RegionID uint64  `json:"region_id"`
-	Table    int64   `json:"table_id"` // 0: the keys outside of all tables
-	TS       mvcc.TS `json:"commit_ts"`
+	// Changes has the rows of some of them. It is nil only in the answers of older releases.
+	Changes *txn.Changes `json:"changes,omitempty"`
 }
 
 // AskDeleteRanges asks a store for the rows of mysql.gc_delete_range and gc_delete_range_done.

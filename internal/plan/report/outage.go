@@ -8,10 +8,7 @@ import (
 )
 
 // Outage describes the stores before a repair, if some regions may be missing their last writes.
-// The recommendation for or against a rewind rests on these facts. For example:
-//
-//	11:00:00  Stopped     two of five stores fail, and some regions lose their quorum
-//	12:00:00  LastServed  the other regions have accepted commits until now
+// The recommendation for or against a rewind rests on these facts.
 type Outage struct {
 	// Unsynced is true for snapshots of different moments, and for a DR Auto-Sync site that was not
 	// in sync. A quorum then proves nothing.
@@ -22,11 +19,9 @@ type Outage struct {
 	// Stopped is the last known write to a region without a quorum, or the last partially committed
 	// transaction if that is later. It is 0 if these regions show no recent write.
 	Stopped mvcc.TS `json:"stopped_ts,omitempty"`
-	// LastServed is the last commit of user data in a region with a quorum, among the commits that
-	// the offered rewinds would delete; 0: there is none.
+	// LastServed is set only in the plans of older releases, whose hash covers it.
 	LastServed mvcc.TS `json:"last_served_ts,omitempty"`
-	// Uncounted is true if a proven lag calls for a rewind, some regions have a quorum, and the
-	// stores have yet to count the commits that it would delete. LastServed then proves nothing.
+	// Uncounted is true if the stores have yet to count the commits for the two Tradeoffs.
 	Uncounted bool `json:"uncounted,omitempty"`
 	// Newest is the newest commit in any region.
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
@@ -40,6 +35,9 @@ type Outage struct {
 	// not recent, ShortTS may be a recent one that ignores the older signs of lag.
 	ConsistentTS mvcc.TS `json:"consistent_ts,omitempty"`
 	ShortTS      mvcc.TS `json:"short_rewind_ts,omitempty"`
+	// Consistent and Short are the effects of the rewinds to these two times.
+	Consistent Tradeoff `json:"consistent_rewind,omitzero"`
+	Short      Tradeoff `json:"short_rewind,omitzero"`
 
 	// Partial has the start_ts of the transactions that are known to be partially committed.
 	Partial map[mvcc.TS]bool `json:"-"`
@@ -47,22 +45,23 @@ type Outage struct {
 	OnlyIndexesMissing map[mvcc.TS]bool `json:"-"`
 }
 
+// Tradeoff is the gain and the cost of a rewind. Both are estimates.
+type Tradeoff struct {
+	// Cures counts the partially committed transactions that it deletes.
+	Cures int64 `json:"partial_transactions"`
+	// Deletes counts the consistent commits of user data that it deletes. Commits that change the
+	// same rows count once, so the heartbeat of a monitor is one commit.
+	Deletes int64 `json:"consistent_commits"`
+}
+
 // ShortRewind is the most that a recommendation deletes without a proof of lag.
 const ShortRewind = time.Minute
 
-func isLongAfter(later, earlier mvcc.TS) bool {
-	return later.Time().Sub(earlier.Time()) > ShortRewind
-}
-
 // IsRecent tells whether ts is at most ShortRewind before the newest commit.
-func (o *Outage) IsRecent(ts mvcc.TS) bool { return !isLongAfter(o.Newest, ts) }
-
-// KeptServing tells whether regions with a quorum committed user data long after the others had
-// stopped.
-func (o *Outage) KeptServing() bool { return isLongAfter(o.LastServed, o.Stopped) }
+func (o *Outage) IsRecent(ts mvcc.TS) bool { return o.Newest.Time().Sub(ts.Time()) <= ShortRewind }
 
 // IsPartial tells whether the regions without a quorum stopped long before the rest of the cluster.
-// Unlike KeptServing, it also counts TiDB's own commits. o may be nil.
+// o may be nil.
 func (o *Outage) IsPartial() bool { return o != nil && !o.Unsynced && !o.IsRecent(o.Stopped) }
 
 // IsTooLate tells whether a rewind to ts would only delete commits from after a partial outage.

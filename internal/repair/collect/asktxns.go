@@ -1,17 +1,14 @@
 package collect
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"maps"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/core/txn"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -104,77 +101,28 @@ func (c *collector) findCommits(_ context.Context, q report.CommitsQuery) (a rep
 	return a, err
 }
 
-// sampleNewerTxns returns a sample of the transactions that committed after q.At, in the data or in
-// unapplied entries, and the last of these commits in each table of each region.
+// sampleNewerTxns returns samples of the transactions that committed after q.At, in the data or in
+// unapplied entries.
 func (c *collector) sampleNewerTxns(_ context.Context, q report.TimeQuery) (report.NewerTxns,
 	error) {
 	u, err := c.unapplied()
 	if err != nil {
 		return report.NewerTxns{}, err
 	}
-	all, last := new(txn.Sample), maps.Clone(u.lastCommits)
+	all, changes := new(txn.Sample), new(txn.Changes)
 	for _, x := range u.commits {
 		if x.CommitTS > q.At {
 			all.Add(x.StartTS)
 		}
 	}
-	regions := regionCursor{finder: c.finder}
+	changes.Join(&u.changes, func(_ int64, _, commit mvcc.TS) bool { return commit > q.At })
 	err = c.store.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
 		if v.Commits() {
 			all.Add(v.StartTS)
-			last.add(regions.find(v.Key), v.Key[1:], v.TS, v.Peeked)
+			changes.Add(v.Key[1:], v.TS, v.Peeked)
 		}
 	})
-	return report.NewerTxns{Sample: all, Last: last.listAfter(q.At)}, err
-}
-
-// regionCursor finds the regions of keys that mostly come in order, without a search for each.
-type regionCursor struct {
-	finder scan.RegionFinder
-	id     uint64
-	keys   keyrange.Span
-}
-
-// find returns the region that holds a data key, or 0.
-func (r *regionCursor) find(key []byte) uint64 {
-	if r.id == 0 || !r.keys.Has(key[1:]) {
-		r.id = 0
-		r.finder.EachTouching(ikey.Key{User: key}, ikey.Key{User: key},
-			func(id uint64, start, end []byte) { r.id, r.keys.Start, r.keys.End = id, start, end })
-	}
-	return r.id
-}
-
-// lastCommits has the commit_ts of the newest Put or Delete of each table in each region.
-type lastCommits map[regionTable]mvcc.TS
-
-type regionTable struct {
-	region uint64
-	table  int64
-}
-
-// add adds the write record of an encoded key. region is 0 if no replica has that key.
-func (l lastCommits) add(region uint64, key []byte, commit mvcc.TS, w mvcc.Peeked) {
-	if region == 0 || w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
-		return
-	}
-	if at := (regionTable{region, keyrange.TableOf(key)}); commit > l[at] {
-		l[at] = commit
-	}
-}
-
-// listAfter returns the commits after a time, sorted. The result is never nil.
-func (l lastCommits) listAfter(after mvcc.TS) []report.LastCommit {
-	list := []report.LastCommit{}
-	for at, ts := range l {
-		if ts > after {
-			list = append(list, report.LastCommit{RegionID: at.region, Table: at.table, TS: ts})
-		}
-	}
-	slices.SortFunc(list, func(a, b report.LastCommit) int {
-		return cmp.Or(cmp.Compare(a.RegionID, b.RegionID), cmp.Compare(a.Table, b.Table))
-	})
-	return list
+	return report.NewerTxns{Sample: all, Changes: changes}, err
 }
 
 // findGCTraces tells whether GC can have deleted versions that were visible at q.At.

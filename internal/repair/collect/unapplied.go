@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -22,8 +23,7 @@ type unappliedFacts struct {
 	// facts has the changes that concern each of these questions, in the order of the log.
 	facts   map[regionKey][]report.KeyFact
 	commits []report.FoundCommit // one for each transaction and entry
-	// lastCommits has the newest of them by region and table.
-	lastCommits lastCommits
+	changes txn.Changes
 }
 
 // regionKey is a report.KeyQuery in the raft log of one region.
@@ -36,8 +36,7 @@ type regionKey struct {
 // readUnapplied reads the unapplied entries of all regions, once for all questions.
 func (c *collector) readUnapplied() (*unappliedFacts, error) {
 	u := &unappliedFacts{asked: map[string][]report.KeyQuery{},
-		facts:       map[regionKey][]report.KeyFact{},
-		lastCommits: lastCommits{}}
+		facts: map[regionKey][]report.KeyFact{}}
 	for _, q := range c.options.Questions {
 		if report.AskKey.Is(q) {
 			at, _ := report.AskKey.Argument(q) // writeAnswers refuses a bad one
@@ -91,7 +90,7 @@ func (c *collector) addUnapplied(u *unappliedFacts, region, index uint64,
 				u.commits = append(u.commits, x)
 			}
 			if isCommit {
-				u.lastCommits.add(region, key, commit, w)
+				u.changes.Add(key, commit, w)
 			}
 		}
 		for _, q := range u.asked[string(key)] {

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -140,7 +141,11 @@ func findPeriod(p *plan.Plan) *loss.Period {
 	if p.ToTS != 0 { // the rewind deletes the other commits after T, so all of them are missing
 		since = min(since, p.ToTS)
 	}
-	return loss.NewPeriod(since, max(since, until, worked), true)
+	period := loss.NewPeriod(since, max(since, until, worked), true)
+	if made, err := time.Parse(time.RFC3339, p.Made); err == nil { // it has only seconds
+		period.EndBy(mvcc.FromTime(made.Add(time.Second), false))
+	}
+	return period
 }
 
 // findPeriodOfTables returns the bounds of the missing writes. since is 0 if there are none, and

@@ -27,7 +27,7 @@ const (
 	KeepAll Kind = "keep-all-commits"
 	// Consistent rewinds to the newest time at which no replica shows a lag.
 	Consistent Kind = "consistent"
-	// Short rewinds at most a minute, although Consistent would go further.
+	// Short rewinds to before the recent signs of lag, although Consistent would go further.
 	Short Kind = "short-rewind"
 	// Earlier also goes before the lags that are only suspected.
 	Earlier Kind = "before-suspected-lag"
@@ -155,9 +155,9 @@ func Decide(f Facts, rehearse func(RecoverFlags) DryRun) []Choice {
 // result of repair.Survey. If it is nil, nothing justifies a rewind; the preview may still
 // recommend one.
 //
-// Running stores do not show the first state of the table: whether they are snapshots of different
-// moments. If they may be, and no region is in doubt otherwise, the command gets --to-ts
-// consistent. That flag then rewinds only in the first state, however late the operator pastes it.
+// Running stores do not show whether they are snapshots of different moments. If they may be, and
+// no region is in doubt otherwise, the command gets --to-ts consistent. That flag then rewinds only
+// such snapshots, however late the operator pastes it.
 func DecideUnrehearsed(unknown DryRun, survey *plan.Plan, mayBeUnsynced bool) []Choice {
 	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: unknown}
 	if survey == nil {
@@ -218,15 +218,17 @@ func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) DryRun) Choice {
 	return acceptHarmless(Choice{RecoverFlags: t, DryRun: rehearse(t)}, rehearse)
 }
 
-// acceptHarmless lets the command accept two refusals that cost no data:
+// acceptHarmless lets the command accept the refusals that cost no data:
 //   - T is inside jobs that TiDB can cancel or finish. The outage has cut them anyway.
 //   - PD's snapshot was taken shortly before those of the stores.
+//   - A Short rewind keeps the older partial transactions, which is its purpose.
 //
 // One refusal can hide the other, so each new flag needs another rehearsal.
 func acceptHarmless(c Choice, rehearse func(RecoverFlags) DryRun) Choice {
 	for {
 		i := slices.IndexFunc(c.Refusals, func(p problem.Record) bool {
-			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD()
+			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD() ||
+				isTorn(p) && c.Kind == Short
 			return isHarmless && !slices.Contains(c.Forced(), p.Name)
 		})
 		if i < 0 {
@@ -238,6 +240,8 @@ func acceptHarmless(c Choice, rehearse func(RecoverFlags) DryRun) Choice {
 }
 
 func isOldPD(p problem.Record) bool { return p.Name == new(problem.PDBehindStore).Name() }
+
+func isTorn(p problem.Record) bool { return p.Name == new(problem.TornTransactions).Name() }
 
 // hasRecentPD tells whether PD and the recovery point are both within the ten minutes that TiDB
 // keeps at least. The safe point that PD has missed is then below the recovery point.

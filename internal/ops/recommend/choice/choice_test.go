@@ -26,7 +26,8 @@ func ago(d time.Duration) mvcc.TS { return recoverypoint.Before(end, d) }
 func planned(v report.Consistency) DryRun {
 	v.Newest = end
 	v.Outage = cmp.Or(v.Outage,
-		&report.Outage{Stopped: end, Newest: end, ConsistentTS: v.TS, LagIsProven: v.Torn > 0})
+		&report.Outage{Stopped: end, Newest: end, ConsistentTS: v.TS, LagIsProven: v.Torn > 0,
+			Consistent: report.Tradeoff{Cures: int64(v.Torn)}})
 	return DryRun{Plan: &plan.Plan{Final: true, Consistency: &v,
 		Stores: []plan.StorePlan{{Rewind: true}}}}
 }
@@ -47,7 +48,15 @@ func commandOf(c Choice) hint.Message {
 
 // screen returns all that check says about the choices.
 func screen(all []Choice) string {
-	return fmt.Sprint(List(all, commandOf, nil))
+	advised := all[len(all)-1]
+	said := fmt.Sprint(advised.Purpose(), advised.Warn(len(all) > 1))
+	if advised.Price != nil { // in the loss summary
+		said += advised.Price.String()
+	}
+	for _, c := range all[:len(all)-1] {
+		said += fmt.Sprint(c.Offer("otherwise"), c.Detail(commandOf(c)))
+	}
+	return said
 }
 
 // Whatever the rewind meets, both choices are shown, with the tears and the price.

@@ -13,12 +13,17 @@ import (
 // Reason names the state of the cluster that has decided a recommendation.
 type Reason string
 
-// The reasons. Recommend tests them in this order.
+// The reasons.
 const (
-	Unsynced     Reason = "unsynced"
-	KeptServing  Reason = "kept-serving"
-	Uncounted    Reason = "uncounted"
-	ProvenLag    Reason = "proven-lag"
+	// Unsynced: the stores are snapshots of different moments, or a DR site that was not in sync.
+	Unsynced Reason = "unsynced"
+	// TooCostly: a rewind deletes too many consistent commits for what it cures.
+	TooCostly Reason = "kept-serving"
+	// Uncounted: the stores have yet to count these commits.
+	Uncounted Reason = "uncounted"
+	// ProvenLag: the partial transactions outweigh these commits.
+	ProvenLag Reason = "proven-lag"
+	// SuspectedLag: no partial transaction and no missing write is known.
 	SuspectedLag Reason = "suspected-lag"
 )
 
@@ -28,44 +33,51 @@ type Recommendation struct {
 	Reason Reason
 }
 
-// Recommend weighs a rewind against keeping all commits. The first state that applies decides:
-//
-//	snapshots of different moments, or a DR site that was not in sync   rewind
-//	the regions with a quorum kept serving for over a minute            keep all commits
-//	they may have, but their commits are not counted yet                keep all commits
-//	a partial transaction or a missing write is proven                  rewind as far as needed
-//	a lag is only suspected                                             rewind at most a minute
-//
-// o is nil if all regions are proven complete.
+// Recommend returns the longest rewind that is worth its cost, or else keeps all commits. o is nil
+// if all regions are proven complete.
 func Recommend(o *report.Outage) Recommendation {
-	keep, rewind := RecoverFlags{Kind: KeepAll}, RecoverFlags{Kind: Consistent}
-	switch {
-	case o == nil, o.ConsistentTS == 0 && !o.IsPartial():
-		return Recommendation{RecoverFlags: keep}
-	case o.Unsynced:
-		return Recommendation{rewind, Unsynced}
-	case o.KeptServing():
-		return Recommendation{keep, KeptServing}
-	case o.Uncounted:
-		return Recommendation{keep, Uncounted}
-	case o.LagIsProven && o.ConsistentTS != 0:
-		return Recommendation{rewind, ProvenLag}
-	case o.LagIsProven: // no recovery point repairs it
+	keep, consistent := RecoverFlags{Kind: KeepAll}, RecoverFlags{Kind: Consistent}
+	if o == nil || o.ConsistentTS == 0 && !o.IsPartial() {
 		return Recommendation{RecoverFlags: keep}
 	}
-	return Recommendation{chooseShortRewind(o), SuspectedLag}
+	// First decide on the recent signs of lag. If there are older ones, that takes a Short rewind.
+	recent, effect := consistent, o.Consistent
+	if o.ShortTS != 0 {
+		recent, effect = RecoverFlags{Kind: Short, T: o.ShortTS}, o.Short
+	}
+	best, paid := Recommendation{keep, TooCostly}, report.Tradeoff{}
+	switch {
+	case o.Unsynced: // the replicas contradict each other, so no quorum proves a commit consistent
+		best, paid = Recommendation{recent, Unsynced}, effect
+	case o.Uncounted:
+		best.Reason = Uncounted
+	case isWorthwhile(effect):
+		best, paid = Recommendation{recent, ProvenLag}, effect
+	case o.LagIsProven, o.IsPartial(), effect.Deletes > 0: // a suspicion is no reason then
+	case o.IsRecent(max(o.ConsistentTS, o.ShortTS)):
+		best = Recommendation{recent, SuspectedLag}
+	default:
+		best.Reason = SuspectedLag
+	}
+	// The older signs must justify the further commits by themselves.
+	further := report.Tradeoff{Cures: o.Consistent.Cures - paid.Cures,
+		Deletes: o.Consistent.Deletes - paid.Deletes}
+	if !o.Uncounted && isWorthwhile(further) {
+		return Recommendation{consistent, ProvenLag}
+	}
+	return best
 }
 
-// chooseShortRewind returns a rewind of at most report.ShortRewind, or none if that cannot help.
-func chooseShortRewind(o *report.Outage) RecoverFlags {
-	switch {
-	case o.IsPartial(): // each suspected lag is older
-	case o.IsRecent(o.ConsistentTS):
-		return RecoverFlags{Kind: Consistent}
-	case o.ShortTS != 0:
-		return RecoverFlags{Kind: Short, T: o.ShortTS}
-	}
-	return RecoverFlags{Kind: KeepAll}
+// mostPerCure is how many consistent commits the cure of one partial transaction may cost at most.
+const mostPerCure = 100
+
+// isWorthwhile tells whether a rewind cures enough for the consistent commits that it deletes.
+//
+// People can correct a few partial transactions in SQL, but not hundreds. So each one weighs as
+// many commits as there are partial transactions, up to mostPerCure: 3 outweigh 9 commits, and 200
+// outweigh 20,000.
+func isWorthwhile(t report.Tradeoff) bool {
+	return t.Cures > 0 && t.Deletes <= t.Cures*min(t.Cures, mostPerCure)
 }
 
 // RecommendInstead returns the recommendation, if the plan p does something else.
@@ -94,16 +106,17 @@ func (r Reason) Explain(o *report.Outage) string {
 	switch {
 	case r == Unsynced:
 		return "The stores are from different moments, or their site was not in sync"
-	case r == KeptServing && o.Stopped == 0:
+	case r == TooCostly && o.Consistent.Cures > 0:
+		return "A rewind would delete too many consistent commits for the partial transactions " +
+			"that it cures"
+	case r == TooCostly && o.Stopped == 0:
 		return "Only regions with a quorum show recent commits"
-	case r == KeptServing:
-		return "The regions with a quorum kept serving for " + humanize.Between(o.Stopped,
-			o.LastServed)
+	case r == TooCostly:
+		return "The regions with a quorum kept serving for " + humanize.Between(o.Stopped, o.Newest)
 	case r == Uncounted:
-		return "The regions with a quorum may have kept serving, and their commits are not " +
-			"counted yet"
+		return "The consistent commits that a rewind would delete are not counted yet"
 	case r == ProvenLag:
-		return "A replica is proven to be missing writes"
+		return "The missing writes outweigh the consistent commits that the rewind deletes"
 	case r == SuspectedLag:
 		return "Replication lag is only suspected, which justifies a rewind of at most one minute"
 	}

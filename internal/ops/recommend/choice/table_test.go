@@ -5,12 +5,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // Each case is an outage, with its times before the newest commit.
-func TestTable(t *testing.T) {
+func TestRecommend(t *testing.T) {
 	const s, m, h, never = time.Second, time.Minute, time.Hour, -1
 	at := func(d time.Duration) mvcc.TS {
 		if d == never {
@@ -18,37 +19,51 @@ func TestTable(t *testing.T) {
 		}
 		return ago(d)
 	}
+	type cost = [2]int64 // Cures and Deletes
 	for name, c := range map[string]struct {
-		stopped, served, consistent, short time.Duration
-		ifSuspected, ifProven              Kind
+		stopped, consistent, short time.Duration
+		ofConsistent, ofShort      cost
+		want, ifUnsynced           Kind
 	}{
-		"a sudden loss":                {0, 0, 2 * s, never, Consistent, Consistent},
-		"no region has a quorum":       {0, never, 2 * s, never, Consistent, Consistent},
-		"a lag of exactly a minute":    {0, never, m, never, Consistent, Consistent},
-		"a longer lag":                 {0, never, m + s, never, KeepAll, Consistent},
-		"an old sign and a new one":    {0, 0, 5 * m, 2 * s, Short, Consistent},
-		"service for half a minute":    {30 * s, 0, 32 * s, never, Consistent, Consistent},
-		"service for exactly a minute": {m, 0, m + 2*s, never, KeepAll, Consistent},
-		"service for longer":           {m + s, 0, m + 3*s, never, KeepAll, KeepAll},
-		"service for an hour":          {h, 0, h + 2*s, never, KeepAll, KeepAll},
-		"and T misses the outage":      {h, 0, 2 * s, never, KeepAll, KeepAll},
-		"service that has ended":       {h, 30 * m, h + 2*s, never, KeepAll, KeepAll},
-		"only TiDB itself commits":     {h, h, h + 2*s, never, KeepAll, Consistent},
-		"only idle regions are lost":   {never, 0, 2 * s, never, KeepAll, KeepAll},
+		"a sudden loss":             {0, 2 * s, never, cost{}, cost{}, Consistent, Consistent},
+		"a suspicion of a minute":   {0, m, never, cost{}, cost{}, Consistent, Consistent},
+		"a longer one":              {0, m + s, never, cost{}, cost{}, KeepAll, Consistent},
+		"an old one and a new one":  {0, 5 * m, 2 * s, cost{}, cost{}, Short, Short},
+		"service for half a minute": {30 * s, 32 * s, never, cost{0, 9}, cost{}, KeepAll, Consistent},
+		"T misses the outage":       {h, 2 * s, never, cost{}, cost{}, KeepAll, Consistent},
+		"only idle regions":         {never, 2 * s, never, cost{}, cost{}, KeepAll, Consistent},
+		"only TiDB itself commits":  {h, h + s, never, cost{1, 0}, cost{}, Consistent, Consistent},
+		"a heartbeat":               {h, h + s, never, cost{200, 1}, cost{}, Consistent, Consistent},
+		"a long lag":                {0, h, never, cost{200, 20000}, cost{}, Consistent, Consistent},
+		"and more service":          {0, h, never, cost{200, 20001}, cost{}, KeepAll, Consistent},
+		"a few, and little service": {h, h + s, never, cost{3, 9}, cost{}, Consistent, Consistent},
+		"a few, and more":           {h, h + s, never, cost{3, 10}, cost{}, KeepAll, Consistent},
+		"a late third loss":         {0, h, 2 * s, cost{1, 7000}, cost{}, KeepAll, Short},
+		"that tears many":           {0, h, 2 * s, cost{201, 7000}, cost{200, 0}, Short, Short},
+		"as the first one has":      {0, h, 2 * s, cost{400, 7000}, cost{200, 0}, Consistent, Consistent},
 	} {
-		o := report.Outage{Newest: end, Stopped: at(c.stopped), LastServed: at(c.served),
-			ConsistentTS: at(c.consistent), ShortTS: at(c.short)}
-		for isProven, want := range map[bool]Kind{false: c.ifSuspected, true: c.ifProven} {
-			o.LagIsProven, o.Unsynced = isProven, false
-			if got := Recommend(&o); got.Kind != want {
-				t.Errorf("%s, proven %t: %+v, want %s", name, isProven, got, want)
-			}
-			comparePreviews(t, name, &o)
-			o.Unsynced = true
-			if got := Recommend(&o); got.Kind != Consistent || got.Reason != Unsynced {
-				t.Errorf("%s, unsynced: %+v", name, got)
-			}
+		o := report.Outage{Newest: end, Stopped: at(c.stopped), ConsistentTS: at(c.consistent),
+			ShortTS: at(c.short), LagIsProven: c.ofConsistent[0] > 0,
+			Consistent: report.Tradeoff{Cures: c.ofConsistent[0], Deletes: c.ofConsistent[1]},
+			Short:      report.Tradeoff{Cures: c.ofShort[0], Deletes: c.ofShort[1]}}
+		if got := Recommend(&o); got.Kind != c.want || got.Reason.Explain(&o) == "" {
+			t.Errorf("%s: %+v, want %s", name, got, c.want)
 		}
+		comparePreviews(t, name, &o)
+		o.Unsynced = true
+		if got := Recommend(&o); got.Kind != c.ifUnsynced {
+			t.Errorf("%s, unsynced: %+v", name, got)
+		}
+	}
+}
+
+func TestShortRewindAcceptsOlderPartialTransactions(t *testing.T) {
+	plain := planned(report.Consistency{TS: ago(time.Hour), Torn: 1, Outage: &report.Outage{
+		Newest: end, Unsynced: true, ConsistentTS: ago(time.Hour), ShortTS: ago(time.Second)}})
+	all := Decide(Facts{Plain: plain}, rewindMeets(nil, &problem.TornTransactions{}))
+	want := "recover --to-ts " + ago(time.Second).String() + " --force=torn-transactions"
+	if got := commandOf(all[len(all)-1]).String(); got != want {
+		t.Errorf("%s, want %s", got, want)
 	}
 }
 
@@ -102,7 +117,7 @@ func TestRunningStoresWithoutASignOfLag(t *testing.T) {
 
 func TestNoLongRewindBeforeTheCount(t *testing.T) {
 	o := &report.Outage{Newest: end, Stopped: ago(time.Hour), ConsistentTS: ago(time.Hour),
-		LagIsProven: true, Uncounted: true}
+		LagIsProven: true, Consistent: report.Tradeoff{Cures: 200}, Uncounted: true}
 	if got := Recommend(o); got.Kind != KeepAll || got.Reason != Uncounted {
 		t.Errorf("before the count: %+v", got)
 	}
@@ -115,7 +130,7 @@ func TestNoLongRewindBeforeTheCount(t *testing.T) {
 
 func TestProvenLagIsNeverCalledSuspected(t *testing.T) {
 	o := &report.Outage{Newest: end, Stopped: ago(time.Hour), LagIsProven: true}
-	if got := Recommend(o); got.Kind != KeepAll || got.Reason != "" {
+	if got := Recommend(o); got.Kind != KeepAll || got.Reason == SuspectedLag {
 		t.Errorf("without a recovery point: %+v", got)
 	}
 }

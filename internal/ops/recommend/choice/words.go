@@ -2,6 +2,7 @@ package choice
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -104,19 +105,38 @@ func (c Choice) listWarnings(hasOthers bool) (warnings []string) {
 			"leave data inconsistent")
 	}
 	for _, p := range c.Accepts {
-		if isOldPD(p) {
+		switch {
+		case isTorn(p): // the first warning has counted them
+		case isOldPD(p):
 			warnings = append(warnings, "the command needs --force="+p.Name+
-				", because PD was copied "+
-				"shortly before the stores. That loses no data")
-			continue
+				", because PD was copied shortly before the stores. That loses no data")
+		default:
+			job, then := jobOf(p), "TiDB then finishes it"
+			if sql := job.CancelSQL(); sql != "" {
+				then = "Later you must run " + sql
+			}
+			warnings = append(warnings, fmt.Sprintf(
+				"--force=%s: the recovery point is inside %s. %s", p.Name, job.JobNames(), then))
 		}
-		job := jobOf(p)
-		then := "TiDB then finishes it"
-		if sql := job.CancelSQL(); sql != "" {
-			then = "Later you must run " + sql
-		}
-		warnings = append(warnings, fmt.Sprintf("--force=%s: the recovery point is inside %s. %s",
-			p.Name, job.JobNames(), then))
 	}
 	return warnings
+}
+
+func (p *Price) String() string {
+	if p.Price == nil {
+		return "the commits of the last " + humanize.Between(p.T, p.Newest)
+	}
+	return recoverypoint.DescribePrice(p.Price, p.T, p.Newest)
+}
+
+// describeRefusals names the flags that accept the refusals, or one that no flag accepts.
+func (r DryRun) describeRefusals() string {
+	var flags []string
+	for _, p := range r.Refusals {
+		if isFatal(p) {
+			return "because of " + p.Name
+		}
+		flags = append(flags, "--force="+p.Name)
+	}
+	return "without " + strings.Join(slices.Compact(slices.Sorted(slices.Values(flags))), " ")
 }

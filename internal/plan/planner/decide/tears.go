@@ -31,6 +31,8 @@ type Tear struct {
 	// Assigned is the range around the key, with the replica that the plan keeps for it. If there
 	// is no such replica, no rewind makes the transaction whole.
 	Assigned *AssignedRange
+	// PredatesCopies: the cluster had lost the key before its stores were copied.
+	PredatesCopies bool
 }
 
 // findEarlyTears finds the tears that the reports alone show. It leaves packed regions out:
@@ -39,7 +41,8 @@ func (le *logEnds) findEarlyTears() {
 	for _, logged := range le.loggedTxns() {
 		for _, key := range logged.Keys {
 			if x := le.keys.peekAt(key); !x.Packed && le.reportsShowTear(x, key, logged) {
-				le.earlyTears = append(le.earlyTears, Tear{logged.StartTS, logged.CommitTS, key, x})
+				le.earlyTears = append(le.earlyTears,
+					Tear{StartTS: logged.StartTS, CommitTS: logged.CommitTS, Key: key, Assigned: x})
 			}
 		}
 	}
@@ -100,7 +103,7 @@ const maxTearQuestions = 20_000
 // key.
 func (tj *txnJudge) findTears() {
 	for _, early := range tj.ends.earlyTears {
-		tj.txns.addTear(early.StartTS, early.CommitTS, early.Key, early.Assigned)
+		tj.addTear(early.StartTS, early.CommitTS, early.Key, early.Assigned)
 	}
 	tj.txns.TearsSampled = tj.Reports.LoggedIsSample && !tj.askLateKeys()
 	asked := 0
@@ -147,7 +150,7 @@ func (tj *txnJudge) askAboutTear(x *AssignedRange, key []byte, logged *report.Lo
 	needed := tj.Opt.Consistent // with --to-ts consistent, the answer can move T
 	answered := tj.txns.Evidence.ask(q, needed)
 	if answered && tj.txns.Evidence.state(key, logged.StartTS) == keyMissing {
-		tj.txns.addTear(logged.StartTS, logged.CommitTS, key, x)
+		tj.addTear(logged.StartTS, logged.CommitTS, key, x)
 	}
 }
 

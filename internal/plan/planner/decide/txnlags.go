@@ -46,7 +46,7 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	for _, key := range t.Keys {
 		if tj.txns.Evidence.state([]byte(key), t.StartTS) == keyMissing &&
 			!tj.mayBeCollected(commit) && !tj.ends.isServing(tj.keys.RangeAt([]byte(key))) {
-			tj.txns.addTear(t.StartTS, commit, []byte(key), tj.keys.RangeAt([]byte(key)))
+			tj.addTear(t.StartTS, commit, []byte(key), tj.keys.RangeAt([]byte(key)))
 		}
 	}
 	// A two-phase commit commits its primary first. If that is still locked, its replica lags. An
@@ -55,7 +55,7 @@ func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	async := slices.ContainsFunc(t.Locks, func(l *report.LockReport) bool { return l.AsyncCommit })
 	if !async && tj.txns.Evidence.state(primary, t.StartTS) == keyLocked &&
 		!tj.ends.isServing(tj.keys.RangeAt(primary)) {
-		tj.txns.addMissingWrite(tj.keys.RangeAt(primary), primary, commit)
+		tj.addMissingWrite(tj.keys.RangeAt(primary), primary, commit)
 	}
 }
 
@@ -80,15 +80,25 @@ func (tj *txnJudge) noteLockOnlyCommits(t *lockedTxn, commit mvcc.TS) {
 }
 
 // addTear notes that a committed transaction lacks a raw user key in a range.
-func (txns *transactions) addTear(start, commit mvcc.TS, key []byte, x *AssignedRange) {
-	txns.Tears = append(txns.Tears, Tear{start, commit, key, x})
-	txns.addMissingWrite(x, key, commit)
+func (tj *txnJudge) addTear(start, commit mvcc.TS, key []byte, x *AssignedRange) {
+	tj.txns.Tears = append(tj.txns.Tears, Tear{start, commit, key, x, tj.predatesCopies(x, commit)})
+	tj.addMissingWrite(x, key, commit)
 }
 
 // addMissingWrite notes that a range lacks a part of a transaction, at a raw user key.
-func (txns *transactions) addMissingWrite(x *AssignedRange, key []byte, commit mvcc.TS) {
-	txns.TableLacksWrite[RangeTable{x, TableOf(key)}] = true
-	txns.Lags.Add(x, commit)
+func (tj *txnJudge) addMissingWrite(x *AssignedRange, key []byte, commit mvcc.TS) {
+	tj.txns.TableLacksWrite[RangeTable{x, TableOf(key)}] = true
+	if !tj.predatesCopies(x, commit) {
+		tj.txns.Lags.Add(x, commit)
+	}
+}
+
+// predatesCopies tells whether a missing write is older than the differences between copies of
+// different moments. Its range then has all log entries until well after it, so the original
+// cluster had lost the write, too, as after PD's online recovery. That is no lag of a replica.
+func (tj *txnJudge) predatesCopies(x *AssignedRange, commit mvcc.TS) bool {
+	until := tj.ends.CompleteUntil(x)
+	return tj.ends.Skewed && commit < recoverypoint.Before(until, recoverypoint.SuspicionPrice)
 }
 
 // RangeTable names the keys of one table in one range.

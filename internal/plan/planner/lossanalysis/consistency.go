@@ -132,10 +132,10 @@ func (la *Analysis) countTears(verdict *report.Consistency, tears []*decide.Tear
 }
 
 // oldestCurableTS returns the oldest commit_ts of the curable tears; 0 if there is none. A tear is
-// curable if its key has a replica: that replica only lags, so an older T helps.
+// curable if its key has a replica that only lags, so that an older T helps.
 func oldestCurableTS(tears []*decide.Tear) (curableTS mvcc.TS) {
 	for _, tear := range tears {
-		if tear.Assigned.HasReplica() {
+		if tear.Assigned.HasReplica() && !tear.PredatesCopies {
 			curableTS = min(cmp.Or(curableTS, tear.CommitTS), tear.CommitTS)
 		}
 	}

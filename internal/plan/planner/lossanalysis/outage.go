@@ -38,7 +38,7 @@ func (la *Analysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoi
 		Unsynced:    la.Skewed || site != nil && site.DRState != "sync",
 		LagIsProven: len(la.Tears) > 0 || provesLag(e, times)}
 	raiseWorkedUntil(o, workedUntil)
-	o.Stopped, o.LastServed = service{la}.findLastWrites()
+	o.Stopped = la.findLastWriteWithoutQuorum()
 	if !la.HasActivity {
 		o.Stopped = e.Newest // nothing shows that some regions stopped before the others
 	}
@@ -53,10 +53,27 @@ func (la *Analysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoi
 	}
 	o.OnlyIndexesMissing = la.findIndexOnlyTears()
 	la.inheritOutage(o)
-	if times.TS != 0 && !o.IsRecent(times.TS) && !o.LagIsProven {
-		o.ShortTS = findShortRewind(*e, o)
+	if la.Skewed || !o.Unsynced { // in a DR site that was not in sync, old signs are true lags
+		o.ShortTS = la.findShortRewind(*e, times.TS)
 	}
 	return o
+}
+
+// findLastWriteWithoutQuorum returns the newest mark of a region without a quorum.
+func (la *Analysis) findLastWriteWithoutQuorum() (last mvcc.TS) {
+	peersOf := la.Reports.PeersOf()
+	var live []*report.PeerReport // reused, to save an allocation for each region
+	for _, a := range la.Reports.Activity {
+		if a.Mark <= last {
+			continue // this saves unpacking regions
+		}
+		live = slices.DeleteFunc(append(live[:0], peersOf(a.RegionID)...),
+			func(p *report.PeerReport) bool { return !p.Live() })
+		if len(live) > 0 && !la.HasQuorum(la.Latest(live)) {
+			last = a.Mark
+		}
+	}
+	return last
 }
 
 // findIndexOnlyTears tells for each torn transaction whether all its tears are index entries.
@@ -144,16 +161,28 @@ func provesLag(e *recoverypoint.Evidence, times *recoverypoint.Time) bool {
 		slices.ContainsFunc(e.Behind, explainsTime)
 }
 
-// findShortRewind returns the consistent time if all replicas without a recent write were idle. It
-// returns 0 if that needs no rewind, or still a long one.
-func findShortRewind(e recoverypoint.Evidence, o *report.Outage) mvcc.TS {
-	e.Ranges = slices.Clone(e.Ranges)
+// findShortRewind returns the consistent time that results if only the signs of lag in the last
+// minute count. For copies of different moments, that is the last minute of the oldest copy. The
+// result is 0 if the consistent time is as recent already, or if no such time exists.
+func (la *Analysis) findShortRewind(e recoverypoint.Evidence, consistent mvcc.TS) mvcc.TS {
+	end := e.Newest
+	if la.Skewed {
+		for _, s := range e.Stores {
+			end = min(end, s.Last)
+		}
+	}
+	since := recoverypoint.Before(end, report.ShortRewind)
+	if consistent == 0 || consistent >= since {
+		return 0
+	}
+	isOld := func(r recoverypoint.Replica) bool { return max(r.Mark, r.Locked, r.Lacks) < since }
+	e.Ranges, e.Behind = slices.Clone(e.Ranges), slices.DeleteFunc(slices.Clone(e.Behind), isOld)
 	for i, r := range e.Ranges {
-		if !o.IsRecent(max(r.Mark, r.Locked)) {
+		if isOld(r.Replica) {
 			e.Ranges[i].Replica = recoverypoint.Replica{Store: r.Store, Mark: r.Mark, Quiet: true}
 		}
 	}
-	if ts := recoverypoint.Find(&e).TS; o.IsRecent(ts) {
+	if ts := recoverypoint.Find(&e).TS; ts >= since {
 		return ts
 	}
 	return 0
@@ -179,7 +208,7 @@ func backdateEnds(e *recoverypoint.Evidence, times *recoverypoint.Time, o *repor
 func (la *Analysis) noteRecoveryPoint(verdict *report.Consistency) {
 	if verdict.Outage != nil && la.Opt.Outage == nil {
 		verdict.Outage.ConsistentTS = la.Opt.At(verdict).ToTS
-		verdict.Outage.Uncounted = service{la}.awaitsCount(verdict)
+		la.weighRewinds(verdict)
 	}
 }
 
