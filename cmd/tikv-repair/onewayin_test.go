@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -111,4 +113,18 @@ func TestTiupCheckWithoutPD(t *testing.T) {
 	p.down = []string{"h2", "h3"}
 	screen, _ := p.want(8, "check --quick", "h2:3 (no answer)")
 	p.want(0, lastCommand(t, screen), "Done")
+}
+
+// A reused disk still has the store of an earlier cluster.
+func TestStoreOfAnotherClusterIsSetAside(t *testing.T) {
+	t.Parallel()
+	w := withPDs{t, fixtures.Mem(t, "v65-multi3", fixtures.WithPD())}
+	if _, err := vfs.Clone(fixtures.Mem(t, "single-levels"), w.mem, "/data", "/old"); err != nil {
+		t.Fatal(err)
+	}
+	screen := w.run(1, "check --quick /pd /store0 /old /store1", "cluster-mix",
+		"/old has a store of cluster", "!tikv-repair recover")
+	if got, want := lastCommand(t, string(screen)), "check --quick /pd /store0 /store1"; got != want {
+		t.Errorf("%s, want %s", got, want)
+	}
 }

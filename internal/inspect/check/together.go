@@ -73,12 +73,7 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 	}
 	ids := slices.Sorted(maps.Keys(clusters))
 	if len(ids) > 1 {
-		mix := &problem.ClusterMix{}
-		for _, id := range ids {
-			mix.Clusters = append(mix.Clusters,
-				problem.ClusterDirs{ClusterID: id, Dirs: dirsOf(clusters[id])})
-		}
-		t.add(mix)
+		t.add(FindClusterMix(results))
 	}
 	for _, id := range ids {
 		j := &clusterCheck{t: t, stores: clusters[id], mayMissRegions: failed > 0,
@@ -88,6 +83,21 @@ func CheckTogether(results []*CheckResult, failed int) *Together {
 	problem.Sort(t.Problems)
 	slices.SortFunc(t.NotChecked, cmp.Compare)
 	return t
+}
+
+// FindClusterMix lists the stores of each cluster.
+func FindClusterMix(results []*CheckResult) *problem.ClusterMix {
+	dirs := map[uint64][]string{}
+	for _, r := range results {
+		if r.ClusterID != 0 {
+			dirs[r.ClusterID] = append(dirs[r.ClusterID], r.Dir)
+		}
+	}
+	mix := &problem.ClusterMix{}
+	for _, id := range slices.Sorted(maps.Keys(dirs)) {
+		mix.Clusters = append(mix.Clusters, problem.ClusterDirs{ClusterID: id, Dirs: dirs[id]})
+	}
+	return mix
 }
 
 // OfRegions builds a store's input to CheckTogether from its regions alone. Its

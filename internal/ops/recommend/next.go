@@ -54,6 +54,9 @@ func (c *recommender) chooseNext() NextAction {
 		}
 		return c.nextRecover().given(c.explainOnlineObstacle(obstacle))
 	}
+	if c.setup.otherStores != nil {
+		return c.nextWithoutOtherStores()
+	}
 	if !slices.ContainsFunc(c.errorsOfStores(), c.needsOwnStep) {
 		if start := c.nextStart(isAboutMissing); start.Exists() {
 			return start

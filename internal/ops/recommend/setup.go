@@ -25,7 +25,9 @@ type setupFindings struct {
 	ofCluster []problem.Problem
 	// otherPDs are the given directories of PD that belong to another cluster than the stores.
 	otherPDs []string
-	members  pdmembers.Result
+	// otherStores belong to another cluster than PD and the remaining stores.
+	otherStores []*check.CheckResult
+	members     pdmembers.Result
 	// steps cure the problems of the cluster.
 	steps []restart.Step
 }

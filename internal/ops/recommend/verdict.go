@@ -7,6 +7,7 @@
 //	nodata.go     the verdict if no store has data, or none was checked
 //	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
+//	foreign.go    the stores of another cluster
 //	service.go    Pending pods, and a missing TiDB
 //	moved.go      the step for a cluster that has moved, or is a copy
 //	unlocated.go  both ways, if check cannot tell that
@@ -193,8 +194,12 @@ func (c *recommender) compareDirs() {
 	c.compared = true
 	t := &c.crossCheck
 	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
+	own := c.setOtherStoresAside()
 	if c.joined {
-		*t = *check.CheckTogether(c.Stores, len(c.StoreDirs)-len(c.Stores))
+		*t = *check.CheckTogether(own, len(c.StoreDirs)-len(c.Stores))
+		if c.setup.otherStores != nil {
+			t.Add(check.FindClusterMix(c.Stores))
+		}
 		t.Add(c.Replicas.Problems...)
 		t.NotChecked = append(t.NotChecked, c.Replicas.NotChecked...)
 	}
@@ -205,6 +210,6 @@ func (c *recommender) compareDirs() {
 	if c.Nodes.Live.hasRunningPD() {
 		t.NotChecked = append(t.NotChecked, "the files of PD: it runs")
 	} else {
-		t.WithPD(c.setOtherPDsAside(slices.Clone(c.PD)), c.Stores)
+		t.WithPD(c.setOtherPDsAside(slices.Clone(c.PD)), own)
 	}
 }
