@@ -103,6 +103,15 @@ func writeLicenses(binary string) {
 	writeText("doc/tikv-repair/licenses-of-modules", b.String())
 }
 
+// writeManual copies the pages, where the program looks for them.
+func writeManual() {
+	const docs = "../../docs"
+	for _, f := range listFiles(docs) {
+		name := must(filepath.Rel(docs, f))
+		writeText(filepath.Join("doc/tikv-repair", name), string(must(os.ReadFile(f))))
+	}
+}
+
 // writeText writes a file below share.
 func writeText(name, text string) {
 	write(filepath.Join(share, name), func(w io.Writer) { must(io.WriteString(w, text)) })

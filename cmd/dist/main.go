@@ -42,6 +42,7 @@ func main() {
 	check(os.RemoveAll(share))
 	archs := []string{"amd64", "arm64"}
 	writeHelp()
+	writeManual()
 	writeLicenses(binary(archs[0]))
 	var all sync.WaitGroup
 	all.Go(func() { writeImage(archs) })

@@ -67,7 +67,10 @@ for page in "$share"/man/man1/*.1; do
 done
 LC_ALL=C man -l "$share/man/man1/tikv-repair-recover.1" | grep -F 'DIR...' > /dev/null
 bash -c '. "$1" && complete -p tikv-repair' bash "$share/bash-completion/completions/tikv-repair" > /dev/null
-echo "ok  man page, completion"
+# The first screen names a page where it is installed.
+"$share/../bin/tikv-repair" | grep -F "$share/doc/tikv-repair/errors.md" > /dev/null
+cmp docs/runbooks/sinks.md "$share/doc/tikv-repair/runbooks/sinks.md"
+echo "ok  man page, completion, manual"
 
 # Checksums and compression have code of their own for arm64. It rewinds a real store; then amd64 reads what clients read at that time.
 t=470610471291715601

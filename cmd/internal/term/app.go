@@ -36,6 +36,8 @@ type Env struct {
 	TempDir        string
 	// CacheDir is where the runs of one user leave notes for each other; "": nowhere.
 	CacheDir string
+	// Manual is the directory of the installed pages; "": there is none.
+	Manual string
 	// OutputDirs are the places for a file that the operator has not named, the best one first.
 	OutputDirs []string
 	Now        func() time.Time

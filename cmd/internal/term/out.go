@@ -80,7 +80,7 @@ func (a *App) Format() Format {
 		width = min(max(a.OutColumns(), minWidth), maxWidth)
 	}
 	return Format{Width: width, Terminal: terminal, Colors: terminal && a.Colors,
-		Verbose: a.Verbose, Fit: a.Fit, Spell: a.Spell}
+		Verbose: a.Verbose, Manual: a.Manual, Fit: a.Fit, Spell: a.Spell}
 }
 
 // messageFormat is the format of standard error. It wraps as little as it may, because people

@@ -48,6 +48,7 @@ func Main(version string, add func(*App)) (status int) {
 		Terminal: term.IsTerminal(int(os.Stderr.Fd())),
 		Answers:  term.IsTerminal(int(os.Stdin.Fd())),
 	}
+	e.Manual = findManual(e.FS)
 	if cache, err := os.UserCacheDir(); err == nil {
 		e.CacheDir = filepath.Join(cache, "tikv-repair")
 	}

@@ -26,6 +26,7 @@ type Format struct {
 	Terminal bool // false for a file or a pipe, where lines break between clauses if possible
 	Colors   bool
 	Verbose  bool
+	Manual   string // see Env
 	// Fit adapts a next step to the running command; it may be nil. See App.Fit.
 	Fit func(hint.Message) hint.Message
 	// Spell adapts every command to the hosts of the run; it may be nil. See App.Spell.
@@ -180,10 +181,12 @@ func (r *renderer) splitWords(t hint.Message) []word {
 		}
 	}
 	for _, p := range r.spell(t) {
-		text := escape(p.String())
 		if p.Words == "" { // a command, or flags
-			glue(text, cyan)
-		} else if at := quotedCommand.FindStringSubmatchIndex(text); at != nil {
+			glue(escape(p.String()), cyan)
+			continue
+		}
+		text := escape(r.locatePages(p.String()))
+		if at := quotedCommand.FindStringSubmatchIndex(text); at != nil {
 			// The plain text contains a shell command, such as one of pd-ctl. Keep it in one word.
 			commandStart, commandEnd := at[2], at[3]
 			split(text[:commandStart])
@@ -232,7 +235,7 @@ func (r *renderer) shortenWord(s string, margin int) string {
 // writeLines is writeWrapped for a text that may have line breaks. An indented line is a command,
 // and is not wrapped.
 func (r *renderer) writeLines(head string, width, hang int, text string) {
-	for l := range strings.SplitSeq(text, "\n") {
+	for l := range strings.SplitSeq(r.locatePages(text), "\n") {
 		if r.Width == 0 || width+columnsOf(l) <= r.Width || strings.HasPrefix(l, " ") {
 			r.writeLine(head + escape(l))
 		} else {

@@ -154,3 +154,17 @@ func TestColumnsOfWideCharacters(t *testing.T) {
 		}
 	}
 }
+
+// An installed program names the installed pages, but changes no path of the operator.
+func TestPagesAreLocated(t *testing.T) {
+	d := new(Doc)
+	d.Line("See docs/errors.md (docs/runbooks/sinks.md#top), not /data/docs/errors.md")
+	d.Command("`check docs/start.md`")
+	got := d.Text(Format{Manual: "/usr/$1"})
+	for _, want := range []string{"See /usr/$1/errors.md (/usr/$1/runbooks/sinks.md#top), not " +
+		"/data/docs/errors.md", "check docs/start.md"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("want %q in:\n%s", want, got)
+		}
+	}
+}
