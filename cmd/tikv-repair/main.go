@@ -62,7 +62,9 @@ func addCommands(c *term.App) {
 		term.Group{Title: "In an outage", Commands: outage},
 		term.Group{Title: "Inspect (read-only)", Commands: append(looks, a.statusCmd())},
 		term.Group{Title: "Other repairs", Commands: []*cobra.Command{
-			a.WithHTML(a.resetCmd()), a.mendCmd(), a.cleanCmd(), a.reenterCmd()}},
+			a.WithHTML(a.resetCmd()), a.mendCmd(), a.cleanCmd()}},
+		term.Group{Title: "Get the rows of a rewind back", Commands: []*cobra.Command{
+			a.DeletedRowsCmd(), a.reenterCmd()}},
 		term.Group{Title: "Repair a fleet step by step", Commands: []*cobra.Command{
 			a.WithHTML(a.collectCmd()), a.WithHTML(a.planCmd()), a.applyCmd(),
 			a.WithHTML(a.verifyCmd()), a.releaseCmd(),

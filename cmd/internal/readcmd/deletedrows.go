@@ -16,9 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/saverows"
 )
 
-// deletedRowsCmd returns the command deleted-rows. It writes the deleted-rows file of a rewind from
+// DeletedRowsCmd returns the command deleted-rows. It writes the deleted-rows file of a rewind from
 // the undo files.
-func (a *App) deletedRowsCmd() *cobra.Command {
+func (a *App) DeletedRowsCmd() *cobra.Command {
 	var file string
 	cmd := term.Command("deleted-rows", func(cmd *cobra.Command, args []string) (err error) {
 		ctx := cmd.Context()

@@ -65,7 +65,7 @@ func New(a *term.App) *App {
 func (a *App) Commands() (check, dump *cobra.Command, others []*cobra.Command) {
 	return a.WithHTML(a.checkCmd()), a.dumpCmd(), []*cobra.Command{a.WithHTML(a.inspectCmd()),
 		a.regionCmd(), a.raftLogCmd(), a.mvccCmd(), a.scanCmd(), a.compareCmd(), a.tablesCmd(),
-		a.historyCmd(), a.diffCmd(), a.deletedRowsCmd()}
+		a.historyCmd(), a.diffCmd()}
 }
 
 // StoreFlags adds the overrides of a store's directories to a command.
