@@ -52,12 +52,6 @@ func (ls *Logins) Close() {
 // host runs ssh, and all others share its connection or its error. A failed login is not tried
 // again.
 func (s *Session) connectRelay(ctx context.Context) (*Session, error) {
-	if s.options.Route != nil {
-		var err error
-		if s.route, err = s.options.Route(ctx, s.Address); err != nil {
-			return nil, err
-		}
-	}
 	o, flags := s.options, s.route.SSHFlags
 	o.Note, o.Trace = nil, nil // these hooks are for the sessions of stores
 	key := strings.Join(append(flags, s.Login()), "\n")

@@ -53,7 +53,7 @@ type Session struct {
 	started
 
 	options Options
-	route   Route // set by connectRelay
+	route   Route // set by dial
 	// startingRelay is the relay's session while s logs in to the host, and otherwise nil. Progress
 	// reads it to show the upload of the program.
 	startingRelay atomic.Pointer[Session]
@@ -113,6 +113,12 @@ func (s *Session) attach(ctx context.Context, pipes io.ReadWriteCloser) (err err
 
 // dial starts the far end, and sets Dir and Home.
 func (s *Session) dial(ctx context.Context) (io.ReadWriteCloser, error) {
+	if s.options.Route != nil {
+		var err error
+		if s.route, err = s.options.Route(ctx, s.Address); err != nil {
+			return nil, err
+		}
+	}
 	if s.options.Link == nil {
 		return s.openTunnel(ctx)
 	}
