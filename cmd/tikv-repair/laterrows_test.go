@@ -55,7 +55,8 @@ func (s *site) rewindAnyway(name string, flags []string) bool {
 		"tidb-tables": "471397455505915905", "tidb-types": "471501697910046722"}
 	to := times[name]
 	var facts struct{ T2 json.Number }
-	if _ = json.Unmarshal(s.file("/facts.json"), &facts); to == "" && facts.T2 != "" {
+	_ = json.Unmarshal(s.file("/facts.json"), &facts)
+	if to == "" && facts.T2 != "" {
 		to = string(facts.T2)
 	} else if to == "" { // shortly before the newest commit
 		var newest mvcc.TS
@@ -315,7 +316,10 @@ func TestLaterFileWithoutAStore(t *testing.T) {
 		if newApp(memEnv(s.mem, &said, &said)).Run(t.Context(),
 			[]string{"deleted-rows", "-o", file, dir}) == 0 {
 			s.demandSameFile(file, "/now.jsonl")
-		} else if doubted++; !bytes.Contains(s.file(file), []byte(`"other-stores"`)) {
+			continue
+		}
+		doubted++
+		if !bytes.Contains(s.file(file), []byte(`"other-stores"`)) {
 			t.Error(&said)
 		}
 	}
@@ -337,9 +341,7 @@ func TestLaterFileOnHosts(t *testing.T) {
 func TestLaterFileUnderTiup(t *testing.T) {
 	p := newProd(t, playPD(t).URL)
 	p.down = []string{"h2", "h3"}
-	before := fixtures.Facts(t, "multi5-lost3").END - 3000<<18
-	p.want(0, fmt.Sprint(recoverProd, " --safe-point 1 --force=most-rows-lost,torn-transactions",
-		" --deleted-rows /now.jsonl --to-ts ", before))
+	p.want(0, recoverProd+" --force=most-rows-lost --deleted-rows /now.jsonl --to-ts consistent")
 	p.want(0, "deleted-rows -o /later.jsonl", "are saved in /later.jsonl")
 	(&site{T: t, mem: p.control}).demandSameFile("/later.jsonl", "/now.jsonl")
 }

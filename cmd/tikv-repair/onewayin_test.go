@@ -14,7 +14,7 @@ import (
 // lastCommand returns the command with which check ends, without the name of the program.
 func lastCommand(t *testing.T, screen string) string {
 	t.Helper()
-	m := regexp.MustCompile(`tikv-repair ([a-z]+ [^:]*(?::\S[^:]*)*?)\s+Result: `).
+	m := regexp.MustCompile(`tikv-repair ([a-z]+ [^:]*(?::\S[^:]*)*?)\s+(?:Result: |or with)`).
 		FindStringSubmatch(screen)
 	if m == nil {
 		t.Fatalf("check does not end with a command:\n%s", screen)
@@ -124,7 +124,7 @@ func TestStoreOfAnotherClusterIsSetAside(t *testing.T) {
 	}
 	screen := w.run(1, "check --quick /pd /store0 /old /store1", "cluster-mix",
 		"/old has a store of cluster", "!tikv-repair recover")
-	if got, want := lastCommand(t, string(screen)), "check --quick /pd /store0 /store1"; got != want {
-		t.Errorf("%s, want %s", got, want)
+	if got := lastCommand(t, string(screen)); got != "check --quick /pd /store0 /store1" {
+		t.Error(got)
 	}
 }

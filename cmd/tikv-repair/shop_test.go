@@ -63,10 +63,10 @@ func TestShopTakesMistakesBack(t *testing.T) {
 		t.Errorf("PD fits the schema before the rewind:\n%s", screen)
 	}
 	screen, _ := s.run(0, "reset --yes --pd /pd --to-ts "+beforeMistakes, s.dirs...)
-	inOrder(t, screen, "shop.items 500 500", "mysql.user", loss.HousekeepingName,
-		"reverts this DDL: DROP TABLE shop.archive, TRUNCATE TABLE shop.events",
-		"resource group web (not in PD), placement of shop.accounts (only in PD), "+
-			"placement of table 132 (only in PD), attributes of shop.notes (only in PD)")
+	inOrder(t, screen, "resource group web (not in PD), placement of shop.accounts (only in PD), "+
+		"placement of table 132 (only in PD), attributes of shop.notes (only in PD)",
+		"shop.items 500 500", "mysql.user", loss.HousekeepingName,
+		"reverts this DDL: DROP TABLE shop.archive, TRUNCATE TABLE shop.events")
 	if rows, prices := s.sumUp("items"); rows != 500 || prices != 125250 {
 		t.Errorf("%d items cost %d", rows, prices)
 	}

@@ -114,7 +114,8 @@ func TestCheckFitsASmallTerminal(t *testing.T) {
 	}
 	for i, s := range screens.LostSites {
 		words := says[s.Fixture]
-		if delete(says, s.Fixture); words == nil || !fixtures.Takes(i, 2) {
+		delete(says, s.Fixture)
+		if words == nil || !fixtures.Takes(i, 2) {
 			continue
 		}
 		for cause, deploy := range map[string]func(*testing.T, screens.LostSite) smallCheck{

@@ -39,7 +39,8 @@ func (p prod) onSmallTerminal(line string) string {
 	e := p.env(&hosts.Net{Down: p.down}, &out, "")
 	e.OutColumns = func() int { return screens.Columns }
 	status := newApp(e).Run(p.t.Context(), strings.Fields(line+" --tiup prod --progress=none"))
-	if p.t.Logf("%s\n%s", line, &out); status != 0 {
+	p.t.Logf("%s\n%s", line, &out)
+	if status != 0 {
 		p.t.Fatalf("exit status %d", status)
 	}
 	return out.String()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
@@ -51,17 +52,17 @@ func every(n int, from, step time.Duration) (ends []mvcc.TS) {
 func losing(ranges ...plan.LossRange) *plan.Losses {
 	l := &plan.Losses{Ranges: ranges}
 	for _, r := range ranges {
-		l.Tables = append(l.Tables, plan.TableLoss{Name: r.Name, Keys: r.Keys,
+		l.Tables = append(l.Tables, plan.TableLoss{Name: r.Name, Owner: r.Owner, Keys: r.Keys,
 			MissingWrites: r.MissingWrites})
 	}
 	return l
 }
 
 func lacks(table int64, fate plan.Fate, since, until mvcc.TS) plan.LossRange {
-	r := plan.LossRange{Table: table, Name: fmt.Sprint(evil, table),
+	r := plan.LossRange{Table: table, Name: fmt.Sprint(evil, table), Owner: loss.User,
 		MissingWrites: plan.MissingWrites{Fate: fate, Since: since, Until: until}}
 	if table == 0 {
-		r.Name, r.Keys = "", evil
+		r.Name, r.Owner, r.Keys = "", "", evil
 	}
 	return r
 }
@@ -283,7 +284,7 @@ func TestOneFigureInEachTile(t *testing.T) {
 func TestSentences(t *testing.T) {
 	p := timeLines()["rewound"].page
 	for i := range int64(7) {
-		p.plan.Losses.Tables = append(p.plan.Losses.Tables, plan.TableLoss{
+		p.plan.Losses.Tables = append(p.plan.Losses.Tables, plan.TableLoss{Owner: loss.User,
 			Name: fmt.Sprint("shop.t", i), MissingWrites: plan.MissingWrites{Fate: plan.FateLost}})
 	}
 	page, _ := written(t, p)

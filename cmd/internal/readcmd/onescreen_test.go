@@ -120,7 +120,7 @@ func TestCheckVerdict(t *testing.T) {
 	c.Stores[29].Problems = nil
 	has(t, screen(t, decidedDoc(t, c)), 1,
 		`^Result: TiKV cannot start on 29 of 30 stores, because a repair is unfinished`)
-	has(t, screen(t, decidedDoc(t, c)), 1, `^  tikv-repair status '/data/my tikv-1' `)
+	has(t, screen(t, decidedDoc(t, c)), 1, `^    tikv-repair status '/data/my tikv-1' `)
 
 	c = checked30(func(*check.CheckResult) {})
 	has(t, screen(t, decidedDoc(t, c)), 1, `^Result: no errors were found.\n\z`)

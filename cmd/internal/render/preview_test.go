@@ -37,14 +37,15 @@ func disaster() *repair.Overview {
 	p := &plan.Plan{Final: true, FailedStores: []uint64{1, 5, 9}, ToTS: at, ToTime: at.RFC3339(),
 		Consistency: &report.Consistency{State: report.TxnsWhole}, Losses: &plan.Losses{},
 		Summary: plan.Totals{Rewound: 41200, Tombstoned: 46}}
-	loss := &repair.Loss{Newest: at + 1089*second,
+	lost := &repair.Loss{Newest: at + 1089*second,
 		Logical: repair.Counts{Versions: 880410, Rows: 412380, RowsNow: 96e6, RowsAtT: 95e6}}
 	var ps []problem.Problem
 	for i := range uint64(27) {
 		p.Stores = append(p.Stores, plan.StorePlan{StoreID: 10 + i, Rewind: true})
 		for n := range int64(14) {
 			_, d := problem.DamageOf(problem.Describe([]problem.Problem{&problem.WALDamage{
-				Store: 10 + i, Path: "/data/db/000004.log", Offset: 1 + n, Reason: "bad checksum"},
+				Store: 10 + i, Path: "/data/db/000004.log", Offset: 1 + n, Reason: "bad checksum",
+				Undecodable: true},
 			})[0].At(10 + i))
 			ps = append(ps, d)
 		}
@@ -57,17 +58,17 @@ func disaster() *repair.Overview {
 			name := fmt.Sprint("shop.t", i)
 			r.Decision, r.Cause = plan.DecisionCreate, plan.Cause{Kind: plan.CauseNoReplica}
 			ps = append(ps, &problem.Hole{Region: r.ID, Store: 10, Data: name})
-			loss.Logical.Tables = append(loss.Logical.Tables,
-				&rewrite.TableLoss{Name: name, Rows: 10, Versions: 20})
-			p.Losses.Tables = append(p.Losses.Tables, plan.TableLoss{Name: name,
+			lost.Logical.Tables = append(lost.Logical.Tables,
+				&rewrite.TableLoss{Name: name, Owner: loss.User, Rows: 10, Versions: 20})
+			p.Losses.Tables = append(p.Losses.Tables, plan.TableLoss{Name: name, Owner: loss.User,
 				MissingWrites: plan.MissingWrites{Fate: plan.FateLost,
 					Cause: replicastate.LossNoReplica,
 					Rows:  1000}})
 		}
 		p.Regions = append(p.Regions, r)
 	}
-	p.Problems, p.Price = problem.Describe(ps), loss.Price()
-	return &repair.Overview{Plan: p, Loss: loss}
+	p.Problems, p.Price = problem.Describe(ps), lost.Price()
+	return &repair.Overview{Plan: p, Loss: lost}
 }
 
 // Equal things share an entry, and each list ends with the sum of what it leaves out.
@@ -149,8 +150,8 @@ func TestRefusalHasAllFlags(t *testing.T) {
 // A few seconds of inserts change TiDB's counters, and no table of the system.
 func TestRewoundCountsOnlyUsersRows(t *testing.T) {
 	l := &repair.Loss{Newest: at + second, Logical: repair.Counts{Versions: 15, Rows: 9,
-		Tables: []*rewrite.TableLoss{{Name: "meta", Versions: 9, Rows: 3},
-			{Name: "bank.notes", ID: 112, Versions: 6, Rows: 6, IndexEntries: 2}}}}
+		Tables: []*rewrite.TableLoss{{Name: "meta", Owner: loss.Schema, Versions: 9, Rows: 3},
+			{Name: "bank.notes", ID: 112, Owner: loss.User, Versions: 6, Rows: 6, IndexEntries: 2}}}}
 	has(t, describeRewound(&plan.Plan{ToTS: at}, l), "4 rows of your tables")
 	tables := RewoundTables(&l.Logical)
 	if tables[0].Name != "bank.notes" || tables[1].Name != loss.SchemaName {

@@ -23,7 +23,8 @@ func TestRunFitsAScreen(t *testing.T) {
 		a.Root.RunE = func(*cobra.Command, []string) error {
 			for i := range 50 {
 				a.SayDamage(problem.Describe([]problem.Problem{&problem.WALDamage{
-					Path: fmt.Sprint("/", i), Reason: "wal-mid-corruption: checksum mismatch"}})[0])
+					Path: fmt.Sprint("/", i), Undecodable: true,
+					Reason: "wal-mid-corruption: checksum mismatch"}})[0])
 			}
 			d := &Doc{Data: data}
 			d.Result(OK, "Result: 100 keys.")

@@ -163,7 +163,8 @@ func (p *Previous) collect(l *lookup, v *Row) {
 		return
 	}
 	m := p.chooseStore(v.Key)
-	if l.on = append(l.on, m); m != nil {
+	l.on = append(l.on, m)
+	if m != nil {
 		if l.keys == nil {
 			l.keys = map[*Member][][]byte{}
 		}

@@ -39,7 +39,8 @@ func (c *recommender) clusterOfPD() uint64 {
 	for _, member := range c.PD {
 		ids[member.ClusterID] = true
 	}
-	if delete(ids, 0); len(ids) != 1 {
+	delete(ids, 0)
+	if len(ids) != 1 {
 		return 0
 	}
 	return slices.Collect(maps.Keys(ids))[0]

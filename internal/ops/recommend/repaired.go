@@ -172,7 +172,8 @@ func (r Repair) nextIfDone() NextAction {
 		next = do(Resume, "do not start TiKV yet: resume tells you when. Start PD first",
 			resumeAfter(r.State))
 	}
-	if next = next.or(r.offerUndo()); r.LossSummary.ForbidsTiDB() {
+	next = next.or(r.offerUndo())
+	if r.LossSummary.ForbidsTiDB() {
 		return next
 	}
 	return next.or(hint.Say("when the cluster runs and you have checked your data, %s: %s",

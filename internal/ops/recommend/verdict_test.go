@@ -218,7 +218,7 @@ func TestNextStep(t *testing.T) {
 		{"lost lost early small", Recover, false, plain + "$"},
 		{"lost lost large", Recover, false, "permanently lost, repair.*" + plain + "$"},
 		{"lost lost running large", Recover, false,
-			plain + "; or with --quick.*a minute or more instead of 4 h"},
+			plain + "; or with --quick.*a minute or more instead of about 4 h"},
 		{"lost lost running small", Recover, false,
 			"stops the entire cluster; missing[^-]*tikv-repair " + plain + "$"},
 	} {

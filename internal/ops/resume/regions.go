@@ -135,7 +135,8 @@ func (r *run) findIncompleteRegions(ctx context.Context,
 	wantedAt := func(string) pdstate.Replicas {
 		return pdstate.Replicas{Voters: min(r.saved.MaxReplicas, len(r.saved.keptStores()))}
 	}
-	if rules.MaxReplicas = r.saved.MaxReplicas; rules.Rules != nil {
+	rules.MaxReplicas = r.saved.MaxReplicas
+	if rules.Rules != nil {
 		wantedAt = rules.WantedOnTiKV()
 	}
 	onTiKV := func(p pdclient.Peer) bool { return !slices.Contains(r.saved.TiFlash, p.Store) }

@@ -20,7 +20,7 @@ var refusesNoRepair = strings.Fields(`
 	pd-damage pd-emptied pd-ids pd-moved pd-new pd-recovering pd-removed pd-schema pd-start
 	pd-unjoined pd-unlisted pending-pod pending-snapshot plan-fault refused-setting region-leftover
 	region-transition relaxed-replicas removed-store repeated-sequence report-mismatch
-	sql-unavailable store-absent store-labels store-twice stores-behind-pd
+	rows-not-saved sql-unavailable store-absent store-labels store-twice stores-behind-pd
 	stores-unfit stray-keys tail-stops tiflash-store tombstone-store unknown-format unusable-peer
 	disk-full pd-histories no-data other-directory unsupported-feature unsupported-format`)
 

@@ -123,7 +123,8 @@ func TestTradeoffIsCounted(t *testing.T) {
 func TestLongLagIsEstimatedByThePace(t *testing.T) {
 	in, options := newOutage(1, 2, 3)
 	in.Activity[0].Busy, in.Activity[0].PauseMS = true, 100
-	in.Logged[0].StartTS, in.Logged[0].CommitTS = beforeOutage(time.Second)-1, beforeOutage(time.Second)
+	in.Logged[0].CommitTS = beforeOutage(time.Second)
+	in.Logged[0].StartTS = in.Logged[0].CommitTS - 1
 	if o := planOutage(t, in, options, nil); o.Consistent.Cures != 1500 {
 		t.Errorf("%+v", o)
 	}

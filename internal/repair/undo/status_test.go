@@ -1,4 +1,4 @@
-package undo
+package undo_test
 
 import (
 	"encoding/json"
@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
+	"github.com/tikv-repair/tikv-repair/tests/repairs/status"
 )
 
 // status names the true next step in every state of a journal, and never a start that a
@@ -86,12 +87,7 @@ func TestStatusNext(t *testing.T) {
 		if c.mark != none {
 			write("/data/"+engine.PanicMark, strings.TrimPrefix(c.mark, foreign))
 		}
-		all, err := Status(fs, "/data")
-		if err != nil || len(all) != 1 {
-			t.Errorf("%s: %d repairs, %v", c.name, len(all), err)
-			continue
-		}
-		next := all[0].Next
+		next := status.Next(fs, "/data")
 		if !strings.HasPrefix(next, c.next) || strings.Contains(next, undo) != c.undo {
 			t.Errorf("%s: next: %s", c.name, next)
 		}

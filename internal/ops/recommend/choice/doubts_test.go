@@ -1,6 +1,7 @@
 package choice
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"testing"
@@ -17,7 +18,10 @@ import (
 
 func lossOf(table int64, name string, fate plan.Fate, cause replicastate.LossCause,
 	since mvcc.TS) plan.LossRange {
+	owners := map[string]loss.Owner{loss.SchemaName: loss.Schema, "table 8": loss.Unnamed,
+		"mysql.stats_meta": loss.Housekeeping}
 	return plan.LossRange{Span: keyrange.TableSpan(table), Table: table, Name: name,
+		Owner:         cmp.Or(owners[name], loss.User),
 		MissingWrites: plan.MissingWrites{Fate: fate, Cause: cause, Since: since}}
 }
 
