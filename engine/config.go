@@ -116,7 +116,7 @@ func loadConfig(fs fsys.FS, dir string) (c *Config, warnings []string, damage, e
 		warnings = append(warnings, fmt.Sprintf(
 			"a repair has moved %s; the paths are read from %s", LastConfig, name))
 	}
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, MaxConfig)
 	if err != nil {
 		return nil, nil, nil, err
 	}

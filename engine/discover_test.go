@@ -456,7 +456,7 @@ func TestEncryption(t *testing.T) {
 		!l.Encrypted {
 		t.Errorf("with the key: %+v, %v", l, err)
 	}
-	dict, err := fsys.ReadFile(memfs.New(mem), "/moved/file.dict")
+	dict, err := fsys.ReadFile(memfs.New(mem), "/moved/file.dict", fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

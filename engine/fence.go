@@ -46,7 +46,7 @@ func ReadFence(fs fsys.FS, dir string) (*Fence, error) {
 	} else if err != nil || !ok {
 		return nil, err
 	}
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, fsys.SmallFile)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func guessZeroedFencePlan(fs fsys.FS, dir string, size int) (id string) {
 			Dir string
 			editOrder
 		}
-		b, err := fsys.ReadFile(fs, fs.PathJoin(root, name, "journal.json"))
+		b, err := fsys.ReadFile(fs, fs.PathJoin(root, name, "journal.json"), fsys.LargeFile)
 		if err != nil || json.Unmarshal(b, &j) != nil || checkPlanID(name) != nil {
 			continue
 		}

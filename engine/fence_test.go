@@ -93,7 +93,7 @@ func TestForeignMarkStays(t *testing.T) {
 		if err := engine.RemoveFence(fs, "/data", "p-1"); !errors.Is(err, errs.ErrPlanMismatch) {
 			t.Errorf("%q: %v", text, err)
 		}
-		if b, err := fsys.ReadFile(fs, mark); err != nil || string(b) != text {
+		if b, err := fsys.ReadFile(fs, mark, fsys.LargeFile); err != nil || string(b) != text {
 			t.Errorf("%q became %q, %v", text, b, err)
 		}
 	}

@@ -327,12 +327,12 @@ func (d *discovery) readMarkers() error {
 		case strings.HasSuffix(n, ".REMOVE"):
 			d.warnf("TiKV was deleting %s when it stopped; the tool ignores it", path)
 		case n == PanicMark:
-			if d.layout.PanicMark, err = fsys.ReadFile(d.fs, path); err != nil {
+			if d.layout.PanicMark, err = fsys.ReadFile(d.fs, path, fsys.SmallFile); err != nil {
 				return err
 			}
 			d.layout.HasPanicMark = true
 		case n == migratingMarker:
-			b, err := fsys.ReadFile(d.fs, path)
+			b, err := fsys.ReadFile(d.fs, path, fsys.SmallFile)
 			if err != nil {
 				return err
 			}

@@ -57,7 +57,7 @@ func findConfigInBackups(fs fsys.FS, dir string) (string, error) {
 	}
 	best, bestAt := "", editOrder{}
 	for _, p := range plans {
-		b, err := fsys.ReadFile(fs, fs.PathJoin(root, p, "journal.json"))
+		b, err := fsys.ReadFile(fs, fs.PathJoin(root, p, "journal.json"), fsys.LargeFile)
 		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}

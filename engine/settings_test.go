@@ -39,7 +39,8 @@ dir = ""
 	if _, err := engine.Settings("f", []byte("[rocksdb")); !errors.Is(err, errs.ErrCorrupt) {
 		t.Error(err)
 	}
-	raw, err := fsys.ReadFile(memfs.New(fixtures.Mem(t, "single-titan")), "/data/last_tikv.toml")
+	raw, err := fsys.ReadFile(memfs.New(fixtures.Mem(t, "single-titan")), "/data/last_tikv.toml",
+		fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ func TestSharedChangesNoView(t *testing.T) {
 		for _, damage := range []string{"never", "before", "between"} {
 			fs := fixtures.Disk(fixtures.Mem(t, "v857-power3"))
 			cutOut := func(when string) {
-				b, err := fsys.ReadFile(fs, wal)
+				b, err := fsys.ReadFile(fs, wal, fsys.LargeFile)
 				if when == damage {
 					err = fsys.ReplaceFile(fs, wal, ".tmp", slices.Delete(b, 32<<10, 64<<10), "")
 				}

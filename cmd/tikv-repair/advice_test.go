@@ -109,7 +109,7 @@ func hurt(t *testing.T, mem *vfs.MemFS, file string, change func([]byte) []byte)
 		return file + " gone"
 	}
 	fs := memfs.New(mem)
-	b, err := fsys.ReadFile(fs, file)
+	b, err := fsys.ReadFile(fs, file, fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -59,7 +59,7 @@ func eachBank(t *testing.T, f func(*site)) {
 }
 
 func (s *site) file(name string) []byte {
-	b, err := fsys.ReadFile(memfs.New(s.mem), name)
+	b, err := fsys.ReadFile(memfs.New(s.mem), name, fsys.LargeFile)
 	if err != nil {
 		s.Fatal(err)
 	}

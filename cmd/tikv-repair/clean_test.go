@@ -46,7 +46,7 @@ func files(t *testing.T, mem *vfs.MemFS, dir string) map[string]string {
 	}
 	out := map[string]string{}
 	for _, n := range names {
-		b, err := fsys.ReadFile(memfs.New(mem), dir+"/"+n)
+		b, err := fsys.ReadFile(memfs.New(mem), dir+"/"+n, fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -148,7 +148,7 @@ func vfsCopy(from, to *vfs.MemFS, src, dest string) error {
 		return err
 	}
 	if !st.IsDir() {
-		b, err := fsys.ReadFile(memfs.New(from), src)
+		b, err := fsys.ReadFile(memfs.New(from), src, fsys.LargeFile)
 		if err != nil {
 			return err
 		}

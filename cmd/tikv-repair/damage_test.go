@@ -61,7 +61,7 @@ func (w *ward) run(args []string) said {
 	var stdout, stderr bytes.Buffer
 	status := newApp(memEnv(w.mem, &stdout, &stderr)).Run(context.Background(), args)
 	if args[0] == "collect" && status == 0 {
-		b, err := fsys.ReadFile(memfs.New(w.mem), "/report")
+		b, err := fsys.ReadFile(memfs.New(w.mem), "/report", fsys.LargeFile)
 		if err != nil {
 			w.t.Fatal(err)
 		}
@@ -87,7 +87,7 @@ func admit(t *testing.T, mem *vfs.MemFS, dir string, at, end uint64, region int,
 func (w *ward) try(f sick, label string, hurt []byte) {
 	name := path.Join(w.dir, f.name)
 	fs := memfs.New(w.mem)
-	whole, err := fsys.ReadFile(fs, name)
+	whole, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -195,7 +195,7 @@ func TestReadersNameDamage(t *testing.T) {
 
 // damage hurts a file in many places, one at a time.
 func (w *ward) damage(f sick, r *rand.Rand) {
-	whole, err := fsys.ReadFile(memfs.New(w.mem), path.Join(w.dir, f.name))
+	whole, err := fsys.ReadFile(memfs.New(w.mem), path.Join(w.dir, f.name), fsys.LargeFile)
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -247,7 +247,7 @@ func TestDamageHasOneName(t *testing.T) {
 		t.Run(path.Base(c.file), func(t *testing.T) {
 			w := &ward{t: t, mem: fixtures.Mem(t, "single-titan"), dir: dir}
 			fs, name := memfs.New(w.mem), path.Join(dir, c.file)
-			b, err := fsys.ReadFile(fs, name)
+			b, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 			if err == nil {
 				err = fs.Remove(name)
 			}

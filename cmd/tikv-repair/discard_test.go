@@ -198,12 +198,12 @@ func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 	fs := memfs.New(disk)
 	file := must(journal.List(fs, "/store0"))[0].Backup() + "/plan.json"
 	rows := regexp.MustCompile(`"(apply_log|join_rows|commit_locks|transaction|what|details)":`)
-	if found := rows.Find(must(fsys.ReadFile(fs, file))); found != nil {
+	if found := rows.Find(must(fsys.ReadFile(fs, file, fsys.LargeFile))); found != nil {
 		t.Errorf("the record has %s", found)
 	}
 	other := repairedDisk(t, "multi5-lost3")
-	if err := fsys.WriteFileSync(memfs.New(other), "/plan", must(fsys.ReadFile(fs, file)),
-		""); err != nil {
+	if err := fsys.WriteFileSync(memfs.New(other), "/plan",
+		must(fsys.ReadFile(fs, file, fsys.LargeFile)), ""); err != nil {
 		t.Fatal(err)
 	}
 	wantOn(t, other, 12, "apply --yes --plan /plan /store0")

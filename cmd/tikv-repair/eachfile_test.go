@@ -199,7 +199,7 @@ func TestRecoverEachFile(t *testing.T) {
 		func(o *operator, file string) { o.must(o.mem.Remove(file)) },
 		func(o *operator, file string) { o.write(file, nil) },
 		func(o *operator, file string) {
-			data, err := fsys.ReadFile(memfs.New(o.mem), file)
+			data, err := fsys.ReadFile(memfs.New(o.mem), file, fsys.LargeFile)
 			o.must(err)
 			if len(data) > 0 {
 				data[len(data)/3] ^= 0x10

@@ -39,7 +39,7 @@ func TestFixturesOnHosts(t *testing.T) {
 		t.Run(c.fixture, func(t *testing.T) {
 			s := newTwoSides(t, c.fixture)
 			fs := memfs.New(s.far)
-			if b, err := fsys.ReadFile(fs, c.zeroed); err == nil && c.zeroed != "" {
+			if b, err := fsys.ReadFile(fs, c.zeroed, fsys.LargeFile); err == nil && c.zeroed != "" {
 				clear(b[:4096])
 				if err := fsys.WriteFileSync(fs, c.zeroed, b, ""); err != nil {
 					t.Fatal(err)

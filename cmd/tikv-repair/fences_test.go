@@ -84,7 +84,7 @@ func TestIdleStoresAreFenced(t *testing.T) {
 	contains(t, c.run(0, "recover -y"+threeStores), "Nothing to do")
 	for dir := range strings.FieldsSeq(threeStores) {
 		contains(t, c.run(0, "status --json "+dir), `"can_undo": true`)
-		current, err := fsys.ReadFile(fixtures.Disk(c.mem), dir+"/db/CURRENT")
+		current, err := fsys.ReadFile(fixtures.Disk(c.mem), dir+"/db/CURRENT", fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -168,7 +168,7 @@ func TestCutDuringUndoOfOneStore(t *testing.T) {
 		t.Fatal(out)
 	}
 	current := func(s twoSides) string {
-		b, _ := fsys.ReadFile(fixtures.Disk(s.far), "/store0/db/CURRENT")
+		b, _ := fsys.ReadFile(fixtures.Disk(s.far), "/store0/db/CURRENT", fsys.LargeFile)
 		return string(b)
 	}
 	const line = "undo -y h1:/store0"
@@ -216,7 +216,7 @@ func TestJoinedFilesFromWindows(t *testing.T) {
 	joined := "\ufeff"
 	for dir := range strings.FieldsSeq(threeStores) {
 		c.run(0, "apply -y --plan /plan -o /result "+dir)
-		b, err := fsys.ReadFile(fixtures.Disk(c.mem), "/result")
+		b, err := fsys.ReadFile(fixtures.Disk(c.mem), "/result", fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,7 +22,7 @@ import (
 
 func (o *operator) read(file string) []byte {
 	o.t.Helper()
-	b, err := fsys.ReadFile(memfs.New(o.mem), file)
+	b, err := fsys.ReadFile(memfs.New(o.mem), file, fsys.LargeFile)
 	o.must(err)
 	return b
 }

@@ -155,7 +155,7 @@ func TestMendLooksAtOtherHosts(t *testing.T) {
 	// The first records of the log have the identity of the store.
 	fs := memfs.New(s.far)
 	const log = "/store0/db/000004.log"
-	b, err := fsys.ReadFile(fs, log)
+	b, err := fsys.ReadFile(fs, log, fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -49,7 +49,7 @@ func (c cleaned) editOptions(pattern, with string) {
 	c.Helper()
 	fs := memfs.New(c.mem)
 	c.each("/data/db", "OPTIONS-", func(path string) error {
-		b, err := fsys.ReadFile(fs, path)
+		b, err := fsys.ReadFile(fs, path, fsys.LargeFile)
 		if err != nil {
 			return err
 		}

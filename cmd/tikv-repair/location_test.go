@@ -60,7 +60,7 @@ func newPlaced(t *testing.T, host string, hasOldPaths bool) placed {
 	p := placed{prod{twoSides: newTwoSides(t, "v857-power3"), t: t, bin: t.TempDir()},
 		fmt.Sprint(closed.Listener.Addr().(*net.TCPAddr).Port)}
 	replace := func(file, old, new string) {
-		content := must(fsys.ReadFile(memfs.New(p.far), file))
+		content := must(fsys.ReadFile(memfs.New(p.far), file, fsys.LargeFile))
 		if !bytes.Contains(content, []byte(old)) {
 			t.Fatalf("%s has no %s", file, old)
 		}

@@ -61,7 +61,7 @@ func TestCheckOfDamagedHosts(t *testing.T) {
 	s := newTwoSides(t, "multi3-lost2")
 	fs := memfs.New(s.far)
 	const log = "/store0/db/000004.log"
-	b, err := fsys.ReadFile(fs, log)
+	b, err := fsys.ReadFile(fs, log, fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

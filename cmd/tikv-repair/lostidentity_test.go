@@ -36,7 +36,7 @@ func TestLostIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b, err := fsys.ReadFile(memfs.New(whole), table)
+	b, err := fsys.ReadFile(memfs.New(whole), table, fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

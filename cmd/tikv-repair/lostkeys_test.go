@@ -58,7 +58,7 @@ func TestMendFileDict(t *testing.T) {
 			name := d.name
 			mem := clone(whole)
 			fs := memfs.New(mem)
-			b, err := fsys.ReadFile(fs, file)
+			b, err := fsys.ReadFile(fs, file, fsys.LargeFile)
 			if b = d.damage(b); b == nil {
 				err = errors.Join(err, mem.Remove(file))
 			} else {
@@ -144,7 +144,7 @@ func TestDamagedBlobFile(t *testing.T) {
 	const file = "/data/db/titandb/000005.blob"
 	mem := fixtures.Mem(t, "single-titan")
 	fs := memfs.New(mem)
-	b, err := fsys.ReadFile(fs, file)
+	b, err := fsys.ReadFile(fs, file, fsys.LargeFile)
 	if err == nil {
 		b[len(b)/2] ^= 1
 		err = fsys.WriteFileSync(fs, file, b, "")

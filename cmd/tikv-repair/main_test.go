@@ -238,7 +238,7 @@ func TestLogFile(t *testing.T) {
 			"100", "--log-file", "/repair.log", "/data"}); status != 0 {
 			t.Fatalf("status %d\n%s", status, &stderr)
 		}
-		b, err := fsys.ReadFile(memfs.New(mem), "/repair.log")
+		b, err := fsys.ReadFile(memfs.New(mem), "/repair.log", fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -30,7 +30,7 @@ func TestMendNamesTables(t *testing.T) {
 			t.Fatal(err)
 		}
 		disk := memfs.New(bad)
-		b, err := fsys.ReadFile(disk, c.file)
+		b, err := fsys.ReadFile(disk, c.file, fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}

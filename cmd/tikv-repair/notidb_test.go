@@ -73,7 +73,7 @@ func TestScreensWithoutTiDB(t *testing.T) {
 				"recover -n " + c.lost, "recover -n --verbose --html /page " + c.lost} {
 				run("%s %s", command, c.store)
 			}
-			page := must(fsys.ReadFile(memfs.New(mem), "/page"))
+			page := must(fsys.ReadFile(memfs.New(mem), "/page", fsys.LargeFile))
 			packed := regexp.MustCompile(`<pre id="data" hidden>([\w-]*)</pre>`).FindSubmatch(page)[1]
 			look("the page", string(bytes.Replace(page, packed, nil, 1)))
 			look("the map of the page", string(must(io.ReadAll(must(gzip.NewReader(

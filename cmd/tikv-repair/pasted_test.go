@@ -70,7 +70,7 @@ func TestCheckNamesANewStore(t *testing.T) {
 		report.Record{CF: scan.CFDefault, Key: raftstate.StoreIdentKey(), Value: ident.Encode()}))
 	w.run(1, "check --verbose /pd"+threeStores, "error new-store", "/pd/api/v1/store/5?force",
 		"PD knows store 5 at")
-	config, err := fsys.ReadFile(fs, "/store2/last_tikv.toml")
+	config, err := fsys.ReadFile(fs, "/store2/last_tikv.toml", fsys.LargeFile)
 	w.must(err)
 	w.must(fsys.ReplaceFile(fs, "/store2/last_tikv.toml", ".tmp",
 		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45040")), ""))

@@ -227,7 +227,7 @@ func TestHalfATransactionIsNamed(t *testing.T) {
 	} {
 		got := read(t, mem, line, "/data")
 		if strings.Contains(line, "/out") {
-			b, _ := fsys.ReadFile(memfs.New(mem), "/out/Shop.orders-schema.sql")
+			b, _ := fsys.ReadFile(memfs.New(mem), "/out/Shop.orders-schema.sql", fsys.LargeFile)
 			got.out = string(b)
 		}
 		if got.status != 2 || !strings.Contains(got.talk, absent) ||

@@ -236,7 +236,7 @@ func TestUnreadableFence(t *testing.T) {
 		}
 	}
 	fs := memfs.New(mem)
-	fence, err := fsys.ReadFile(fs, bad.path)
+	fence, err := fsys.ReadFile(fs, bad.path, fsys.LargeFile)
 	err = errors.Join(err, fsys.WriteFileSync(fs, bad.path, make([]byte, len(fence)), ""))
 	if err != nil {
 		t.Fatal(err)

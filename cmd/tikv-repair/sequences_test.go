@@ -204,7 +204,7 @@ func (e *explorer) shrink(far *vfs.MemFS) {
 	const wal = "/pd/member/wal/"
 	names, _ := far.List(wal)
 	for _, name := range names {
-		b, read := fsys.ReadFile(memfs.New(far), wal+name)
+		b, read := fsys.ReadFile(memfs.New(far), wal+name, fsys.LargeFile)
 		b = b[:min(len(b), len(bytes.TrimRight(b, "\x00"))/4096*4096+8192)]
 		err = errors.Join(err, read, far.Remove(wal+name),
 			fsys.WriteFileSync(memfs.New(far), wal+name, b, ""))

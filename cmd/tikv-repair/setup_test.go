@@ -82,7 +82,7 @@ func TestOnlyTheVerdictAdvisesAStart(t *testing.T) {
 func TestRecoverWithNothingToDoNamesAnObstacle(t *testing.T) {
 	w := newPower3(t)
 	w.run(0, "recover --yes --json --pd /pd"+threeStores, "!start_obstacles")
-	config, err := fsys.ReadFile(memfs.New(w.mem), "/store2/last_tikv.toml")
+	config, err := fsys.ReadFile(memfs.New(w.mem), "/store2/last_tikv.toml", fsys.LargeFile)
 	w.must(err)
 	w.must(fsys.ReplaceFile(memfs.New(w.mem), "/store2/last_tikv.toml", ".tmp",
 		bytes.ReplaceAll(config, []byte(":45030"), []byte(":45020")), ""))

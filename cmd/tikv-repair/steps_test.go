@@ -141,7 +141,7 @@ func TestStepsGiveLostRecordsBack(t *testing.T) {
 		for i := range sites {
 			sites[i] = newCarried(t, "multi5-lost3", strings.Fields(c.dirs)...)
 			fs := memfs.New(sites[i].mem)
-			b, err := fsys.ReadFile(fs, log)
+			b, err := fsys.ReadFile(fs, log, fsys.LargeFile)
 			if err == nil {
 				clear(b[:4096])
 				err = fsys.WriteFileSync(fs, log, b, "")

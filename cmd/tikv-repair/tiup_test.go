@@ -65,7 +65,7 @@ const prodDir = "/tiup/storage/cluster/clusters/prod/"
 // ofTiup adds text to a file of the cluster.
 func (p prod) ofTiup(name, text string) {
 	fs := memfs.New(p.control)
-	old, _ := fsys.ReadFile(fs, prodDir+name)
+	old, _ := fsys.ReadFile(fs, prodDir+name, fsys.LargeFile)
 	if err := errors.Join(fs.MkdirAll(prodDir, 0o700),
 		fsys.ReplaceFile(fs, prodDir+name, ".tmp", append(old, text...), "")); err != nil {
 		p.t.Fatal(err)
@@ -223,7 +223,7 @@ func TestTiupGivesPDToAllThatReadIt(t *testing.T) {
 	p.want(1, "check --quick --for 8.5.7 h1:1", "cluster-version")
 
 	const log = "/store1/db/000004.log" // it begins with the identity
-	b, err := fsys.ReadFile(memfs.New(p.far), log)
+	b, err := fsys.ReadFile(memfs.New(p.far), log, fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -132,7 +132,7 @@ func TestTiupNamesTheStoreWithoutRaftLogs(t *testing.T) {
 // editMeta changes tiup's description of the cluster.
 func (p prod) editMeta(edit func(string) string) {
 	fs := memfs.New(p.control)
-	meta := edit(string(must(fsys.ReadFile(fs, prodDir+"meta.yaml"))))
+	meta := edit(string(must(fsys.ReadFile(fs, prodDir+"meta.yaml", fsys.LargeFile))))
 	if err := fs.Remove(prodDir + "meta.yaml"); err != nil {
 		p.t.Fatal(err)
 	}

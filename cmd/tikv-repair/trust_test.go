@@ -406,7 +406,7 @@ func TestTextOfAHostIsEscaped(t *testing.T) {
 						Advice: hint.Say("`%s`", text)}
 				}
 			})
-			log := string(must(fsys.ReadFile(memfs.New(s.control), "/log")))
+			log := string(must(fsys.ReadFile(memfs.New(s.control), "/log", fsys.LargeFile)))
 			if r.status == crashed || !strings.Contains(r.screen, `\x1b[31m`) ||
 				strings.ContainsAny(r.screen+log, "\x1b\a\r\u009b\u202e") {
 				t.Errorf("%s: status %d\n%q\n%q", line, r.status, r.screen, log)

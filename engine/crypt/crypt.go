@@ -116,7 +116,7 @@ func Load(fs fsys.FS, dir string) (*Dict, error) {
 	if ok, err := fsys.Exists(fs, name); err != nil || !ok {
 		return nil, err
 	}
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ func must(t testing.TB, err error) {
 
 func read(t testing.TB, fs fsys.FS, name string) string {
 	t.Helper()
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 	must(t, err)
 	return string(b)
 }

@@ -54,7 +54,7 @@ func loadKeys(fs fsys.FS, dir string, keys Keys) (*keyring, error) {
 			Reason: "the file is missing, and without it nobody can read the encrypted files",
 			Advice: hint.Words(restoreAdvice)}
 	}
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, fsys.MediumFile)
 	if err != nil {
 		return nil, err
 	}

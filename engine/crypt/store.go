@@ -82,7 +82,7 @@ func newStore(fs fsys.FS, dir string, keys Keys) (*store, error) {
 	if there, err := fsys.Exists(fs, name); err != nil || !there {
 		return s, err
 	}
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, fsys.SmallFile)
 	if err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func loadDamaged(fs fsys.FS, dir string) (*Dict, error) {
 	name := fs.PathJoin(dir, FileDict)
 	if errors.Is(err, errs.ErrCorrupt) {
 		damage := err
-		b, err := fsys.ReadFile(fs, name)
+		b, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 		if err != nil {
 			return nil, err
 		}
@@ -382,7 +382,7 @@ func (s *store) checkKeyDict() error {
 		}
 		return errs.Corruptf(name, 0, "the file is missing")
 	}
-	b, err := fsys.ReadFile(s.fs, name)
+	b, err := fsys.ReadFile(s.fs, name, fsys.MediumFile)
 	if err != nil {
 		return err
 	}
@@ -418,6 +418,6 @@ func (s *store) hasChangedOnDisk() (bool, error) {
 		hadContent := s.dict.sum != 0 // sum is the CRC of the file as it was read
 		return hadContent, err
 	}
-	b, err := fsys.ReadFile(s.fs, s.dict.Path)
+	b, err := fsys.ReadFile(s.fs, s.dict.Path, fsys.LargeFile)
 	return crc32.ChecksumIEEE(b) != s.dict.sum, err
 }

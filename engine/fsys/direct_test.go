@@ -51,7 +51,8 @@ func TestWriteDirect(t *testing.T) {
 			if err := f.Close(); err != nil {
 				t.Fatal(err)
 			}
-			if got, err := fsys.ReadFile(fs, path); err != nil || !bytes.Equal(got, want) {
+			got, err := fsys.ReadFile(fs, path, fsys.LargeFile)
+			if err != nil || !bytes.Equal(got, want) {
 				t.Errorf("%s: %d bytes read of %d, equal: %v, %v", name, len(got), size,
 					bytes.Equal(got, want), err)
 			}

@@ -193,7 +193,7 @@ func isWriteOnce(name string) bool {
 // names: a region may get another tablet, and raft-engine deletes files. For "import" it is
 // constant, because files come and go there while data is loaded.
 func (f *Frozen) dirVersion(dir string) (string, error) {
-	current, err := ReadFile(f.FS, f.PathJoin(dir, "CURRENT"))
+	current, err := ReadFile(f.FS, f.PathJoin(dir, "CURRENT"), SmallFile)
 	if err == nil {
 		manifest := strings.TrimSpace(string(current))
 		info, err := f.FS.Stat(f.PathJoin(dir, manifest))

@@ -36,7 +36,7 @@ func (e *engine) change() {
 	v := e.version
 	e.write(fmt.Sprintf("/s/db/%06d.sst", 100+v), fmt.Sprint("table ", v))
 	e.write(fmt.Sprintf("/s/db/%06d.log", 500+v), fmt.Sprint("log ", v))
-	manifest, err := ReadFile(e.FS, "/s/db/MANIFEST-000001")
+	manifest, err := ReadFile(e.FS, "/s/db/MANIFEST-000001", LargeFile)
 	if err != nil && v > 1 {
 		e.t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func TestFreezeIsOneVersion(t *testing.T) {
 			}
 			e.change()
 			read := func(name string) string {
-				b, err := ReadFile(f, name)
+				b, err := ReadFile(f, name, LargeFile)
 				if err != nil {
 					t.Errorf("changes at %d and %d: %v", first, second, err)
 				}
@@ -148,7 +148,7 @@ func TestFrozenFiles(t *testing.T) {
 	write(other, "new")
 	write(fs.PathJoin(store, "000006.log"), "new")
 	for name, want := range map[string]string{log: "old", raft: "old", other: "new"} {
-		b, err := ReadFile(f, name)
+		b, err := ReadFile(f, name, LargeFile)
 		st, serr := f.Stat(name)
 		if err != nil || serr != nil || strings.TrimRight(string(b), "\x00") != want ||
 			st.Size() != int64(len(b)) {

@@ -5,6 +5,7 @@
 package fsys
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -104,18 +105,47 @@ func checkTruncate(name string, have, size int64) error {
 	return nil
 }
 
-// ReadFile returns the entire content of name.
-func ReadFile(fs FS, name string) ([]byte, error) {
+// Limits for ReadFile, in bytes. Each is far above the size of a real file of its kind.
+const (
+	// SmallFile is for a name or a marker, such as CURRENT.
+	SmallFile = 1 << 20
+	// MediumFile is for a file that does not grow with the data, such as OPTIONS.
+	MediumFile = 64 << 20
+	// LargeFile is for a file with a record for each SST or region, such as file.dict.
+	LargeFile = 2 << 30
+)
+
+// ReadFile returns the entire content of name. It refuses a file of more than limit bytes without
+// reading it. That error has class ErrUsage, so no caller takes the file for damaged or missing.
+func ReadFile(fs FS, name string, limit int64) ([]byte, error) {
 	f, err := fs.Open(name)
 	if err != nil {
 		return nil, errs.IO("open", name, err)
 	}
 	defer f.Close()
-	b, err := io.ReadAll(f)
+	st, err := f.Stat()
 	if err != nil {
+		return nil, errs.IO("stat", name, err)
+	}
+	if err := CheckSize(name, st.Size(), limit); err != nil {
+		return nil, err
+	}
+	all := bytes.NewBuffer(make([]byte, 0, st.Size()+bytes.MinRead))
+	if !st.Mode().IsRegular() {
+		limit = min(limit, maxUnsized)
+	}
+	if _, err := all.ReadFrom(newLimitedReader(f, name, limit)); err != nil {
 		return nil, errs.IO("read", name, err)
 	}
-	return b, nil
+	return all.Bytes(), nil
+}
+
+// CheckSize returns the refusal of ReadFile if size is above limit.
+func CheckSize(name string, size, limit int64) error {
+	if size <= limit {
+		return nil
+	}
+	return tooLargeError(name, fmt.Sprintf("%d bytes", size), limit)
 }
 
 // WriteFileSync writes name anew with the attributes of like, if like is not empty. It makes the

@@ -100,7 +100,7 @@ func TestLockModes(t *testing.T) {
 			return c
 		}
 		r1, r2 := take(fsys.LockShared, nil), take(fsys.LockShared, nil)
-		if b, err := fsys.ReadFile(fs, name); err != nil || string(b) != "x" {
+		if b, err := fsys.ReadFile(fs, name, fsys.LargeFile); err != nil || string(b) != "x" {
 			t.Errorf("content %q, %v", b, err)
 		}
 		take(fsys.LockExclusive, errs.ErrInUse)
@@ -149,7 +149,7 @@ func TestNotExist(t *testing.T) {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
-		if _, err := fsys.ReadFile(fs, name); !errors.Is(err, errs.ErrIO) ||
+		if _, err := fsys.ReadFile(fs, name, fsys.LargeFile); !errors.Is(err, errs.ErrIO) ||
 			!errors.Is(err, os.ErrNotExist) {
 			t.Errorf("read: %v", err)
 		}
@@ -191,7 +191,7 @@ func TestWriteFileSyncTakesAttributes(t *testing.T) {
 		t.Errorf("mode %o uid %d gid %d, want %o %d %d", got.Mode, got.Uid, got.Gid, want.Mode,
 			want.Uid, want.Gid)
 	}
-	if b, err := fsys.ReadFile(fs, name); err != nil || string(b) != "abc" ||
+	if b, err := fsys.ReadFile(fs, name, fsys.LargeFile); err != nil || string(b) != "abc" ||
 		string(content) != "abc" {
 		t.Errorf("%q, %v", b, err)
 	}

@@ -214,8 +214,8 @@ func statSupplied(fs FS, name string, limit int64) (os.FileInfo, error) {
 		return nil, errs.IO("open", name, err)
 	case st.IsDir():
 		return nil, wrongFileError(name, "this is a directory")
-	case st.Mode().IsRegular() && st.Size() > limit:
-		return nil, tooLargeError(name, limit)
+	case st.Mode().IsRegular():
+		return st, CheckSize(name, st.Size(), limit)
 	}
 	return st, nil
 }
@@ -228,7 +228,7 @@ type limitedReader struct {
 }
 
 func newLimitedReader(r io.Reader, name string, limit int64) *limitedReader {
-	return &limitedReader{r, limit, tooLargeError(name, limit)}
+	return &limitedReader{r, limit, tooLargeError(name, "too many bytes", limit)}
 }
 
 // maxUnsized bounds a pipe or a compressed file that is read into memory: only reading it shows
@@ -253,12 +253,12 @@ func (l *limitedReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func tooLargeError(name string, limit int64) error {
-	size := fmt.Sprintf("%d KiB", limit>>10)
+func tooLargeError(name, has string, limit int64) error {
+	most := fmt.Sprintf("%d KiB", limit>>10)
 	if limit >= 1<<20 {
-		size = fmt.Sprintf("%d MiB", limit>>20)
+		most = fmt.Sprintf("%d MiB", limit>>20)
 	}
-	return wrongFileError(name, "a file of this kind has at most "+size)
+	return wrongFileError(name, "the file has "+has+", but a file of this kind has at most "+most)
 }
 
 func wrongFileError(name, reason string) error {

@@ -34,7 +34,7 @@ func TestTruncate(t *testing.T) {
 				if (err == nil) != c.ok || err != nil && !errors.Is(err, errs.ErrIO) {
 					t.Errorf("truncate to %d: %v", c.size, err)
 				}
-				if b, err := ReadFile(fs, p); err != nil || string(b) != c.want {
+				if b, err := ReadFile(fs, p, LargeFile); err != nil || string(b) != c.want {
 					t.Errorf("after truncate to %d: %q %v", c.size, b, err)
 				}
 			}
@@ -84,7 +84,7 @@ func TestTruncateSurvivesPowerCut(t *testing.T) {
 	if err := fs.Truncate("/f", 30); err != nil {
 		t.Fatal(err)
 	}
-	b, err := ReadFile(NewMem(mem.CrashClone(vfs.CrashCloneCfg{})), "/f")
+	b, err := ReadFile(NewMem(mem.CrashClone(vfs.CrashCloneCfg{})), "/f", LargeFile)
 	if err != nil || len(b) != 30 {
 		t.Errorf("%d bytes after the cut, %v", len(b), err)
 	}

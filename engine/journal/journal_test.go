@@ -57,7 +57,8 @@ func TestUndoWithOlderJournals(t *testing.T) {
 		if err := tx.Undo(nil); err != nil {
 			t.Errorf("paths begin with %q: %v", home, err)
 		}
-		if b, err := fsys.ReadFile(fs, "/data/db/CURRENT"); err != nil || string(b) != "old\n" {
+		b, err := fsys.ReadFile(fs, "/data/db/CURRENT", fsys.LargeFile)
+		if err != nil || string(b) != "old\n" {
 			t.Errorf("paths begin with %q: CURRENT holds %q, %v", home, b, err)
 		}
 		if there, err := fsys.Exists(fs, "/data/db/7.sst"); err != nil || there {

@@ -94,7 +94,7 @@ func BeginMoves(fs fsys.FS, dataDir, planID, command string, plan any, m Moves,
 }
 
 func (t *Tx) addWitness(path string) error {
-	b, err := fsys.ReadFile(t.fs, path)
+	b, err := fsys.ReadFile(t.fs, path, fsys.SmallFile)
 	if err != nil {
 		return err
 	}
@@ -218,7 +218,7 @@ func (t *Tx) moveDirs(back bool) error {
 func (t *Tx) checkWitness() error {
 	for _, w := range t.J.Witness {
 		p := t.abs(w.Path)
-		content, err := fsys.ReadFile(t.fs, p)
+		content, err := fsys.ReadFile(t.fs, p, fsys.SmallFile)
 		if err != nil {
 			return err
 		}
@@ -359,11 +359,11 @@ func (t *Tx) setRecreatedFileAside(moved string) (string, error) {
 	if there, err := fsys.Exists(t.fs, p); err != nil || !there {
 		return "", err
 	}
-	content, err := fsys.ReadFile(t.fs, p)
+	content, err := fsys.ReadFile(t.fs, p, fsys.MediumFile)
 	if err != nil {
 		return "", err
 	}
-	old, err := fsys.ReadFile(t.fs, t.abs(s.Backup))
+	old, err := fsys.ReadFile(t.fs, t.abs(s.Backup), fsys.MediumFile)
 	if err != nil {
 		return "", err
 	}
@@ -381,7 +381,7 @@ func (t *Tx) setRecreatedFileAside(moved string) (string, error) {
 // content, that is enough: every stopped start writes the same.
 func (t *Tx) backUpRecreatedFile(p string, content []byte) (string, error) {
 	dest, err := t.chooseRecreatedName(t.fs.PathBase(p), func(have string) (bool, error) {
-		b, err := fsys.ReadFile(t.fs, have)
+		b, err := fsys.ReadFile(t.fs, have, fsys.MediumFile)
 		return bytes.Equal(b, content), err
 	})
 	if err != nil {

@@ -27,7 +27,7 @@ func (s *Switch) oldContent() string {
 // compareContent tells whether the file has its old or its new content now; both are false if it
 // has another one.
 func (s *Switch) compareContent(t *Tx) (isOld, isNew bool, content []byte, err error) {
-	content, err = fsys.ReadFile(t.fs, t.abs(s.Path))
+	content, err = fsys.ReadFile(t.fs, t.abs(s.Path), fsys.SmallFile)
 	if s.Absent && isNotExist(err) {
 		return true, false, nil, nil
 	}
@@ -46,7 +46,7 @@ func (t *Tx) Replace(path string, content []byte) error {
 	if err != nil {
 		return err
 	}
-	old, err := fsys.ReadFile(t.fs, path)
+	old, err := fsys.ReadFile(t.fs, path, fsys.SmallFile)
 	switch {
 	case isNotExist(err):
 		s.Absent = true
@@ -76,7 +76,7 @@ func (t *Tx) switchBack(s Switch) error {
 	}
 	if saved := t.findSaved(s.Path); saved != nil {
 		kept := t.abs(saved.Backup)
-		old, err := fsys.ReadFile(t.fs, kept)
+		old, err := fsys.ReadFile(t.fs, kept, fsys.SmallFile)
 		backupIntact := err == nil && string(old) == s.oldContent()
 		if backupIntact {
 			if err := t.link(kept, p+StagedSuffix); err == nil {

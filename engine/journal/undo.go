@@ -263,7 +263,7 @@ func (t *Tx) removeFenceRestoringMark() error {
 		return engine.RemoveFence(t.fs, t.dir, t.J.PlanID)
 	}
 	old := t.fs.PathJoin(t.backup, engine.PanicMark)
-	raw, err := fsys.ReadFile(t.fs, old)
+	raw, err := fsys.ReadFile(t.fs, old, fsys.SmallFile)
 	if err != nil {
 		return err
 	}

@@ -238,7 +238,7 @@ func (s *search) readIdentities() error {
 
 // identity returns the id of the database in dir; "" if it cannot be read.
 func (s *search) identity(dir string) string {
-	b, _ := fsys.ReadFile(s.fs, s.fs.PathJoin(dir, "IDENTITY"))
+	b, _ := fsys.ReadFile(s.fs, s.fs.PathJoin(dir, "IDENTITY"), fsys.SmallFile)
 	if id := strings.TrimSpace(string(b)); isText([]byte(id)) {
 		return id
 	}

@@ -125,7 +125,7 @@ func readDRState(fs fsys.FS, dir string) (rec *DRRecord, warning string, err err
 	if st.Size() > maxDRState {
 		return nil, fmt.Sprintf("%s has %d bytes and is not read", path, st.Size()), nil
 	}
-	b, err := fsys.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path, maxDRState)
 	if err != nil {
 		return nil, "", err
 	}

@@ -125,7 +125,7 @@ func joinFault(fs fsys.FS, dir string) ([]pdstate.Fault, error) {
 	if there, err := fsys.Exists(fs, path); err != nil || !there {
 		return nil, err
 	}
-	b, err := fsys.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path, fsys.SmallFile)
 	if err != nil {
 		return nil, err
 	}

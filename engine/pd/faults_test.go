@@ -36,7 +36,7 @@ func damage(t *testing.T, mem *vfs.MemFS, dir, what string) {
 		n[i], _ = strconv.Atoi(w)
 	}
 	fs := memfs.New(mem)
-	b, _ := fsys.ReadFile(fs, file)
+	b, _ := fsys.ReadFile(fs, file, fsys.LargeFile)
 	if _, err := mem.Stat(file); err != nil && words[0] != "write" {
 		t.Fatal(err)
 	}

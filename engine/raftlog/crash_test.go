@@ -150,7 +150,7 @@ func content(tb testing.TB, mem *vfs.MemFS) map[string]string {
 		if strings.HasSuffix(n, ".truncating") {
 			continue
 		}
-		b, err := fsys.ReadFile(fs, path.Join(testData, "raft-engine", n))
+		b, err := fsys.ReadFile(fs, path.Join(testData, "raft-engine", n), fsys.LargeFile)
 		must(tb, err)
 		out[n] = string(b)
 	}
@@ -268,7 +268,7 @@ func examine(t *testing.T, what string, mem *vfs.MemFS, files, after map[string]
 func TestUndoRefusesAfterAStart(t *testing.T) {
 	appendTo := func(fs fsys.FS, name string, p []byte) {
 		name = testData + "/raft-engine/" + name
-		b, err := fsys.ReadFile(fs, name)
+		b, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 		if err != nil {
 			b = nil
 		}
@@ -303,7 +303,7 @@ func TestUndoRefusesAfterAStart(t *testing.T) {
 		}, true},
 		{"the engine wrote before publishing", "zero tail", false, func(fs fsys.FS) {
 			name := testData + "/raft-engine/" + FileName(Append, 8)
-			old, err := fsys.ReadFile(fs, name)
+			old, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 			must(t, err)
 			at := bytes.LastIndexFunc(old, func(r rune) bool { return r != 0 }) + 100
 			old[at] = 7

@@ -284,7 +284,7 @@ func TestDamage(t *testing.T) {
 	d, _ := smallDir()
 	fs := memfs.New(d.fs)
 	for _, name := range []string{FileName(Rewrite, 1), FileName(Append, 4), FileName(Append, 5)} {
-		content, err := fsys.ReadFile(fs, "/re/"+name)
+		content, err := fsys.ReadFile(fs, "/re/"+name, fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -195,7 +195,7 @@ func tree(tb testing.TB, fs fsys.FS, dir string) map[string]string {
 		if st, err := fs.Stat(p); err != nil || st.IsDir() {
 			continue
 		}
-		b, err := fsys.ReadFile(fs, p)
+		b, err := fsys.ReadFile(fs, p, fsys.LargeFile)
 		must(tb, err)
 		out[n] = string(b)
 	}

@@ -45,7 +45,7 @@ func TestReadBack(t *testing.T) {
 		tx, p, err := begin(fs, b())
 		must(t, err)
 		final := p.Summary().File
-		content, err := fsys.ReadFile(fs, final+journal.StagedSuffix)
+		content, err := fsys.ReadFile(fs, final+journal.StagedSuffix, fsys.LargeFile)
 		must(t, err)
 		must(t, fsys.WriteFileSync(fs, final+journal.StagedSuffix, spoil(slices.Clone(content)),
 			""))

@@ -244,7 +244,7 @@ func dataDir(d testDir) *vfs.MemFS {
 		panic(err)
 	}
 	for _, n := range names {
-		b, err := fsys.ReadFile(memfs.New(d.fs), "/re/"+n)
+		b, err := fsys.ReadFile(memfs.New(d.fs), "/re/"+n, fsys.LargeFile)
 		if err == nil {
 			err = fsys.WriteFileSync(mfs, testData+"/raft-engine/"+n, b, "")
 		}

@@ -58,7 +58,7 @@ func TestCheckTableAsksTheFilter(t *testing.T) {
 				if bad := found(); len(bad) > 0 {
 					t.Fatal(bad)
 				}
-				whole, err := fsys.ReadFile(fs, "000001.sst")
+				whole, err := fsys.ReadFile(fs, "000001.sst", fsys.LargeFile)
 				if err != nil {
 					t.Fatal(err)
 				}

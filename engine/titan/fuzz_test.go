@@ -31,7 +31,7 @@ func FuzzIndex(f *testing.F) {
 
 func FuzzManifest(f *testing.F) {
 	b, err := fsys.ReadFile(memfs.New(fixtures.Mem(f, "single-titan")),
-		fixtureDir+"/MANIFEST-000001")
+		fixtureDir+"/MANIFEST-000001", fsys.LargeFile)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -69,7 +69,7 @@ func LoadManifest(fs fsys.FS, dir string) (*Manifest, error) {
 		}
 		return nil, nil
 	}
-	b, err := fsys.ReadFile(fs, current)
+	b, err := fsys.ReadFile(fs, current, fsys.SmallFile)
 	if err != nil {
 		return nil, err
 	}
@@ -79,7 +79,7 @@ func LoadManifest(fs fsys.FS, dir string) (*Manifest, error) {
 		return nil, errs.Corruptf(current, 0, "does not name a MANIFEST")
 	}
 	path := fs.PathJoin(dir, name)
-	b, err = fsys.ReadFile(fs, path)
+	b, err = fsys.ReadFile(fs, path, fsys.LargeFile)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, errs.Corruptf(current, 0, "it names %s, which is missing", path)
 	}

@@ -138,7 +138,7 @@ func TestEveryFlippedByteIsNoticed(t *testing.T) {
 	mem := fixtures.Mem(t, "single-titan")
 	fs := memfs.New(mem)
 	const name = fixtureDir + "/000008.blob"
-	content, err := fsys.ReadFile(fs, name)
+	content, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ func TestBlobFileGoneOrCut(t *testing.T) {
 	for name, damage := range map[string]func(fs fsys.FS, path string) error{
 		"gone": func(fs fsys.FS, path string) error { return fs.Remove(path) },
 		"cut": func(fs fsys.FS, path string) error {
-			b, err := fsys.ReadFile(fs, path)
+			b, err := fsys.ReadFile(fs, path, fsys.LargeFile)
 			if err != nil {
 				return err
 			}

@@ -118,7 +118,7 @@ func readMetaFile(fs fsys.FS, path string) (raftstate.SnapshotMeta, error) {
 	if st.Size() > maxSnapshotMeta {
 		return none, fmt.Errorf("the file is too large for a SnapshotMeta: %d bytes", st.Size())
 	}
-	b, err := fsys.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path, maxSnapshotMeta)
 	if err != nil {
 		return none, err
 	}

@@ -95,7 +95,7 @@ func (l *lab) load(fs vfs.FS, dir string) {
 			l.load(fs, p)
 			continue
 		}
-		b, err := fsys.ReadFile(fixtures.Disk(fs), p)
+		b, err := fsys.ReadFile(fixtures.Disk(fs), p, fsys.LargeFile)
 		must(l.t, err)
 		l.files[p] = b
 	}

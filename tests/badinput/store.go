@@ -102,7 +102,7 @@ func SmallStore(tb testing.TB) *vfs.MemFS {
 	g.finish()
 
 	raftLog := DataDir + "/raft-engine/0000000000000001.raftlog"
-	b, err := fsys.ReadFile(fs, raftLog)
+	b, err := fsys.ReadFile(fs, raftLog, fsys.LargeFile)
 	must(tb, err)
 	must(tb, fsys.WriteFileSync(fs, raftLog,
 		append(bytes.TrimRight(b, "\x00"), make([]byte, 32)...), ""))

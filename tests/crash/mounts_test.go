@@ -30,7 +30,7 @@ func withWALDir(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 		}
 	}
 	fs, config := memfs.New(mem), path.Join(dataDir, engine.LastConfig)
-	text, err := fsys.ReadFile(fs, config)
+	text, err := fsys.ReadFile(fs, config, fsys.LargeFile)
 	must(t, err)
 	before, after, ok := strings.Cut(string(text), `wal-dir = ""`)
 	if !ok {

@@ -106,7 +106,7 @@ func derive(tb testing.TB) *vfs.MemFS {
 	must(tb, manifest.Write(fs, path.Join(db.Dir, name),
 		append(slices.Clone(db.State.Records), records...), ""))
 	must(tb, fsys.WriteFileSync(fs, path.Join(db.Dir, "CURRENT"), []byte(name+"\n"), ""))
-	waiting, err := fsys.ReadFile(fs, db.TablePath(lower.Number))
+	waiting, err := fsys.ReadFile(fs, db.TablePath(lower.Number), fsys.LargeFile)
 	must(tb, err)
 	must(tb, mem.MkdirAll(path.Join(dataDir, "import"), 0o755))
 	must(tb, fsys.WriteFileSync(fs, path.Join(dataDir, "import", "waiting_write.sst"), waiting, ""))
@@ -203,7 +203,7 @@ func writeTable(tb testing.TB, db *rocks.DB, number uint64, like rocks.LevelFile
 
 func cutZeros(tb testing.TB, fs fsys.FS, name string) {
 	tb.Helper()
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, fsys.LargeFile)
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -204,7 +204,7 @@ func ssts(cf string) finder {
 // onDisk replaces a file by what edit makes of it. at is an offset before the preallocated zeros.
 func (v victim) onDisk(file string, edit func(b []byte, at int) []byte) bool {
 	disk := memfs.New(v.mem)
-	b, err := fsys.ReadFile(disk, file)
+	b, err := fsys.ReadFile(disk, file, fsys.LargeFile)
 	must(v.t, err)
 	used := b
 	if strings.HasSuffix(file, ".raftlog") {

@@ -70,7 +70,7 @@ func (s store) look(fn func(*scan.Store)) {
 
 func (s store) read(path string) []byte {
 	s.t.Helper()
-	b, err := fsys.ReadFile(s.fs(), path)
+	b, err := fsys.ReadFile(s.fs(), path, fsys.LargeFile)
 	must(s.t, err)
 	return b
 }

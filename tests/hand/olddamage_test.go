@@ -28,7 +28,7 @@ func TestEditBesideOldDamage(t *testing.T) {
 	}
 	table := s.DB.TablePath(files[i].Number)
 	must(t, s.Close())
-	b, err := fsys.ReadFile(memFS(mem), table)
+	b, err := fsys.ReadFile(memFS(mem), table, fsys.LargeFile)
 	must(t, err)
 	b[20] ^= 1
 	must(t, fsys.WriteFileSync(memFS(mem), table, b, ""))

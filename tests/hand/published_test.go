@@ -78,7 +78,7 @@ func TestRerunProvesWhatIsPublished(t *testing.T) {
 			}
 			raft := func(name string) string { return c.dir + "/" + c.raft + "/" + name }
 			change := func(mem *vfs.MemFS, path string, fn func([]byte) []byte) {
-				b, err := fsys.ReadFile(memFS(mem), path)
+				b, err := fsys.ReadFile(memFS(mem), path, fsys.LargeFile)
 				must(t, err)
 				must(t, fsys.WriteFileSync(memFS(mem), path, fn(b), ""))
 			}

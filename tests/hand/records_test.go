@@ -101,9 +101,9 @@ func TestTombstone(t *testing.T) {
 				saved[mem.PathJoin(c.dir, f.Path)] = mem.PathJoin(c.dir, f.Backup)
 			}
 			for _, p := range tables {
-				old, err := fsys.ReadFile(memFS(mem), p)
+				old, err := fsys.ReadFile(memFS(mem), p, fsys.LargeFile)
 				must(t, err)
-				kept, err := fsys.ReadFile(memFS(mem), saved[p])
+				kept, err := fsys.ReadFile(memFS(mem), saved[p], fsys.LargeFile)
 				if err != nil || !bytes.Equal(old, kept) {
 					t.Errorf("%s is not in the backup: %v", p, err)
 				}

@@ -152,7 +152,7 @@ func (fs inPlace) Replace(path string, content []byte) error {
 }
 
 func (fs inPlace) Cut(path string, size int64) error {
-	b, err := fsys.ReadFile(fs.FS, path)
+	b, err := fsys.ReadFile(fs.FS, path, fsys.LargeFile)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (l LostRecord) Make(fs fsys.FS, dir string) error {
 }
 
 func change(fs fsys.FS, path string, edit func([]byte) []byte) error {
-	b, err := fsys.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path, fsys.LargeFile)
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func flush(fs fsys.FS, dir string, families []string) error {
 	if err != nil {
 		return err
 	}
-	current, err := fsys.ReadFile(fs, fs.PathJoin(dir, "db", "CURRENT"))
+	current, err := fsys.ReadFile(fs, fs.PathJoin(dir, "db", "CURRENT"), fsys.LargeFile)
 	if err != nil {
 		return err
 	}

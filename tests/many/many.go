@@ -50,7 +50,7 @@ func link(fs fsys.FS, s *scan.Store, ts mvcc.TS, n int) error {
 	if err != nil {
 		return err
 	}
-	content, err := fsys.ReadFile(fs, db.TablePath(oldest.Number))
+	content, err := fsys.ReadFile(fs, db.TablePath(oldest.Number), fsys.LargeFile)
 	if err != nil {
 		return err
 	}

@@ -13,7 +13,7 @@ import (
 // Start gives the store in dir a new MANIFEST, as each start of TiKV does.
 func Start(fs fsys.FS, dir string) error {
 	db := fs.PathJoin(dir, "db") + "/"
-	current, err := fsys.ReadFile(fs, db+"CURRENT")
+	current, err := fsys.ReadFile(fs, db+"CURRENT", fsys.LargeFile)
 	var number int
 	_, parseErr := fmt.Sscanf(string(current), "MANIFEST-%d", &number)
 	if err := errors.Join(err, parseErr); err != nil {

@@ -44,7 +44,7 @@ func (m memFS) Private(name string) error {
 // Truncate has no counterpart in pebble's vfs: a synced copy of the first bytes takes the file's
 // place. The copy has the name that it has on a disk, so that undo deletes it after a crash.
 func (m memFS) Truncate(name string, size int64) error {
-	b, err := fsys.ReadFile(m, name)
+	b, err := fsys.ReadFile(m, name, fsys.LargeFile)
 	if err != nil {
 		return err
 	}

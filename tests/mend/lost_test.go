@@ -70,7 +70,8 @@ func TestOldRegionRecords(t *testing.T) {
 			Args: regionedit.Args{Regions: []uint64{2}}, Now: now,
 			Force: map[string]bool{"tail-stops": true, "multi-store": true, "not-committed": true}})
 	must(t, err)
-	old, err := fsys.ReadFile(fixtures.Disk(before.mem), before.table(t, scan.CFRaft))
+	old, err := fsys.ReadFile(fixtures.Disk(before.mem), before.table(t, scan.CFRaft),
+		fsys.LargeFile)
 	must(t, err)
 
 	w := &world{store{name, dir}, fixtures.Mem(t, name, fixtures.WithPD())}

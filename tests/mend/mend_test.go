@@ -90,7 +90,7 @@ func (w *world) options(t testing.TB) []string {
 // edit replaces the content of a file.
 func (w *world) edit(t testing.TB, path string, change func([]byte) []byte) bool {
 	t.Helper()
-	b, err := fsys.ReadFile(fixtures.Disk(w.mem), path)
+	b, err := fsys.ReadFile(fixtures.Disk(w.mem), path, fsys.LargeFile)
 	must(t, err)
 	if len(b) < 100 && !strings.HasSuffix(path, "CURRENT") {
 		return false

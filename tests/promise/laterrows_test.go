@@ -43,7 +43,7 @@ func TestStoredRewindsGiveTheirRows(t *testing.T) {
 				isBare && !slices.Contains(r.Doubts, deletedrows.Unlisted) {
 				t.Errorf("%+v", r)
 			}
-			content, err := fsys.ReadFile(fs, r.File)
+			content, err := fsys.ReadFile(fs, r.File, fsys.LargeFile)
 			must(t, err)
 			judgeLines(t, content, history)
 		})

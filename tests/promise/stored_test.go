@@ -149,7 +149,7 @@ func (s scene) rows(t *testing.T, fs fsys.FS) {
 		if f, err := engine.ReadFence(fs, "/"+dir); err != nil || f != nil {
 			t.Errorf("%s is still fenced: %+v, %v", dir, f, err)
 		}
-		want, err := fsys.ReadFile(fs, "/"+dir+".rows")
+		want, err := fsys.ReadFile(fs, "/"+dir+".rows", fsys.LargeFile)
 		must(t, err)
 		if digest(t, fs, "/"+dir) != string(bytes.TrimSpace(want)) {
 			t.Errorf("%s has other rows than the release left", dir)

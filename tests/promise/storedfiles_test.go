@@ -44,7 +44,7 @@ func dictionary(t testing.TB) []byte {
 			fs := fixtures.Mem(t, s.fixture)
 			for _, dir := range s.stores {
 				for _, name := range files(t, fs, "/"+dir) {
-					b, err := fsys.ReadFile(memfs.New(fs), name)
+					b, err := fsys.ReadFile(memfs.New(fs), name, fsys.LargeFile)
 					must(t, err)
 					dict.content = append(dict.content, bytes.TrimRight(b, "\x00")...)
 				}

@@ -33,7 +33,7 @@ func TestPlanWithoutAnswers(t *testing.T) {
 			t.Parallel()
 			fs, dirs := fixtures.Disk(fixtures.Mem(t, c.fixture)), fixtures.Stores(t, c.fixture)
 			if c.damaged != "" {
-				b, err := fsys.ReadFile(fs, c.damaged)
+				b, err := fsys.ReadFile(fs, c.damaged, fsys.LargeFile)
 				must(t, err)
 				b[100] ^= 1
 				must(t, fsys.WriteFileSync(fs, c.damaged, b, ""))

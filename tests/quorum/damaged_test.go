@@ -35,7 +35,7 @@ func lean(t testing.TB, mem *vfs.MemFS, dir string) *scan.Store {
 func change(t testing.TB, mem *vfs.MemFS, path string, edit func([]byte) []byte) {
 	t.Helper()
 	fs := fixtures.Disk(mem)
-	b, err := fsys.ReadFile(fs, path)
+	b, err := fsys.ReadFile(fs, path, fsys.LargeFile)
 	must(t, err)
 	must(t, mem.Remove(path))
 	must(t, fsys.WriteFileSync(fs, path, edit(slices.Clone(b)), ""))

@@ -36,11 +36,11 @@ func TestOpenSSLDecryptsRewoundStores(t *testing.T) {
 	reset(t, fixtures.Disk(mem), dataDir, to(ts))
 	raw := memfs.New(mem)
 
-	text, err := fsys.ReadFile(raw, "/master.key")
+	text, err := fsys.ReadFile(raw, "/master.key", fsys.LargeFile)
 	must(err)
 	master, err := hex.DecodeString(strings.TrimSpace(string(text)))
 	must(err)
-	b, err := fsys.ReadFile(raw, dataDir+"/key.dict")
+	b, err := fsys.ReadFile(raw, dataDir+"/key.dict", fsys.LargeFile)
 	must(err)
 	var sealed encryptionpb.EncryptedContent
 	must(sealed.Unmarshal(b[16:]))
@@ -63,7 +63,7 @@ func TestOpenSSLDecryptsRewoundStores(t *testing.T) {
 		if !ok {
 			return
 		}
-		in, err := fsys.ReadFile(raw, file)
+		in, err := fsys.ReadFile(raw, file, fsys.LargeFile)
 		must(err)
 		c := exec.Command("openssl", "enc", "-d",
 			"-"+strings.Replace(e.Method.String(), "aes", "aes-", 1), "-nopad",

@@ -281,7 +281,7 @@ func damageValues(t *testing.T, mem *vfs.MemFS, at mvcc.TS) (rows int) {
 	if err := done(); err != nil {
 		t.Fatal(err)
 	}
-	raw, err := fsys.ReadFile(fs, r.Path())
+	raw, err := fsys.ReadFile(fs, r.Path(), fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

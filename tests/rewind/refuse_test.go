@@ -179,7 +179,8 @@ func TestForeignPanicMark(t *testing.T) {
 		if ok, err := fsys.Exists(fs, mark); ok || err != nil {
 			t.Errorf("mark %q: after the reset there is still a mark: %v", text, err)
 		}
-		if kept, err := fsys.ReadFile(fs, fs.PathJoin(res.Backup, engine.PanicMark)); err != nil ||
+		saved := fs.PathJoin(res.Backup, engine.PanicMark)
+		if kept, err := fsys.ReadFile(fs, saved, fsys.SmallFile); err != nil ||
 			string(kept) != text {
 			t.Errorf("mark %q: in the backup: %q, %v", text, kept, err)
 		}

@@ -21,7 +21,7 @@ import (
 // the names that TiKV gives to received snapshots and uploads.
 func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "single-levels"))
-	table, err := fsys.ReadFile(fs, "/data/db/000162.sst")
+	table, err := fsys.ReadFile(fs, "/data/db/000162.sst", fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,8 @@ func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range files {
-		if got, err := fsys.ReadFile(fs, name); err != nil || string(got) != string(want) {
+		got, err := fsys.ReadFile(fs, name, fsys.LargeFile)
+		if err != nil || string(got) != string(want) {
 			t.Errorf("%s after undo: %d bytes, %v", name, len(got), err)
 		}
 	}

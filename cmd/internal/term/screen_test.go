@@ -48,7 +48,7 @@ func bar(done int) string {
 func work(t *testing.T, fs fsys.FS, phase string, n int) {
 	defer progress.Begin(fs, phase).Reads(int64(n) * 1000).End()
 	for range n {
-		if _, err := fsys.ReadFile(fs, "/file"); err != nil {
+		if _, err := fsys.ReadFile(fs, "/file", fsys.LargeFile); err != nil {
 			t.Error(err)
 		}
 		time.Sleep(time.Second)

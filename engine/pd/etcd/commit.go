@@ -59,7 +59,7 @@ func CommitApplied(fs fsys.FS, memberDir string) error {
 // writeCommit appends a hard state with this commit index to the log, by replacing the segment file
 // that has the last record.
 func (e logEnd) writeCommit(fs fsys.FS, commit uint64) error {
-	segment, err := fsys.ReadFile(fs, e.last.path)
+	segment, err := fsys.ReadFile(fs, e.last.path, fsys.LargeFile)
 	if err != nil {
 		return err
 	}

@@ -156,7 +156,7 @@ func (s *simulation) newestSnapshot(listed []position) (position, error) {
 			continue
 		}
 		path := s.fs.PathJoin(s.snap, name)
-		b, err := fsys.ReadFile(s.fs, path)
+		b, err := fsys.ReadFile(s.fs, path, fsys.LargeFile)
 		if err != nil {
 			return position{}, err
 		}

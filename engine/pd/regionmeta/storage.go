@@ -105,7 +105,7 @@ func (s *readOnlyStorage) readCurrent(name string) (storage.FileDesc, error) {
 		return storage.FileDesc{}, errs.Corruptf(path, 0,
 			"%d bytes cannot be the name of a MANIFEST", st.Size())
 	}
-	b, err := fsys.ReadFile(s.fs, path)
+	b, err := fsys.ReadFile(s.fs, path, maxCurrent)
 	if err != nil {
 		return storage.FileDesc{}, err
 	}

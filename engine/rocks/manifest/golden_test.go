@@ -173,7 +173,7 @@ func TestGolden(t *testing.T) {
 			if d.Cmd == "state" {
 				return describe(s) + "\n"
 			}
-			file, err := fsys.ReadFile(fs, s.Path)
+			file, err := fsys.ReadFile(fs, s.Path, fsys.LargeFile)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -33,7 +33,7 @@ func Load(fs fsys.FS, dir string) (*State, error) {
 // Current reads CURRENT and returns path and number of the MANIFEST that it names.
 func Current(fs fsys.FS, dir string) (path string, number uint64, err error) {
 	current := fs.PathJoin(dir, "CURRENT")
-	b, err := fsys.ReadFile(fs, current)
+	b, err := fsys.ReadFile(fs, current, fsys.SmallFile)
 	if err != nil {
 		if errors.Is(err, os.ErrNotExist) {
 			return "", 0, errs.Corruptf(current, 0, "CURRENT is missing")

@@ -159,7 +159,7 @@ func TestWriteFraming(t *testing.T) {
 	if err := Write(fs, "/m", records, ""); err != nil {
 		t.Fatal(err)
 	}
-	b, err := fsys.ReadFile(fs, "/m")
+	b, err := fsys.ReadFile(fs, "/m", fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

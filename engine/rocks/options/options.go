@@ -86,7 +86,7 @@ func Load(fs fsys.FS, dir string) (*Options, *Damage, error) {
 	}
 	for _, n := range names {
 		path := fs.PathJoin(dir, n)
-		b, err := fsys.ReadFile(fs, path)
+		b, err := fsys.ReadFile(fs, path, fsys.MediumFile)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -63,7 +63,7 @@ func TestAllRealOptions(t *testing.T) {
 					if _, ok := options.FileNumber(name); !ok {
 						continue
 					}
-					b, err := fsys.ReadFile(fs, fs.PathJoin(dir, name))
+					b, err := fsys.ReadFile(fs, fs.PathJoin(dir, name), fsys.LargeFile)
 					if err == nil {
 						_, err = options.Parse(name, b)
 					}
@@ -133,7 +133,7 @@ func TestFileNumber(t *testing.T) {
 
 func FuzzOptions(f *testing.F) {
 	fs := fixtures.Disk(fixtures.Mem(f, "single-raftdb"))
-	b, err := fsys.ReadFile(fs, "/data/raft/OPTIONS-000007")
+	b, err := fsys.ReadFile(fs, "/data/raft/OPTIONS-000007", fsys.LargeFile)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func TestRocksDBLoadsNewFile(t *testing.T) {
 // RocksDB refuses a file if a byte of a name or of a value has changed.
 func TestChangedByte(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "single-titan"))
-	b, err := fsys.ReadFile(fs, "/data/db/OPTIONS-000015")
+	b, err := fsys.ReadFile(fs, "/data/db/OPTIONS-000015", fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

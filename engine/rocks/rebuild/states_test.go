@@ -69,7 +69,7 @@ func (f file) write(t testing.TB, fs vfs.FS, cf uint32) {
 	if !f.cut && !f.noFooter {
 		return
 	}
-	b, err := fsys.ReadFile(memfs.New(fs), path)
+	b, err := fsys.ReadFile(memfs.New(fs), path, fsys.LargeFile)
 	must(t, err)
 	n := len(b) - 20
 	if f.cut {

@@ -57,7 +57,7 @@ func TestWithoutTheEndOfTheManifest(t *testing.T) {
 					continue
 				}
 				path := dir + "/db/" + n
-				whole, err := fsys.ReadFile(fs, path)
+				whole, err := fsys.ReadFile(fs, path, fsys.LargeFile)
 				must(t, err)
 				at := ends(whole)
 				for half := range fixtures.Every(7, 1, min(len(at), 40)/2) {
@@ -94,7 +94,7 @@ func TestOutdatedManifest(t *testing.T) {
 	name := manifest.ManifestName(number + 1)
 	must(t, manifest.Write(fs, db+"/"+name, append(slices.Clone(s.Records), added.Encode(),
 		damaged.Encode()), s.Path))
-	b, err := fsys.ReadFile(fs, db+"/"+name)
+	b, err := fsys.ReadFile(fs, db+"/"+name, fsys.LargeFile)
 	must(t, err)
 	b[len(b)-1] ^= 1
 	must(t, fsys.WriteFileSync(fs, db+"/"+name, b, ""))

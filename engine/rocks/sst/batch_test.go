@@ -195,7 +195,7 @@ func TestCopyBlock(t *testing.T) {
 		if copied == 0 && o.BlockSize != 1 {
 			t.Errorf("%s: %d of %d blocks copied", profileName(o), copied, n)
 		}
-		got, err := fsys.ReadFile(fs, testFile)
+		got, err := fsys.ReadFile(fs, testFile, fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -57,7 +57,7 @@ func rewritten(t *testing.T, old []byte, ro ReaderOptions, o WriterOptions,
 	if _, err := w.Finish(); err != nil || in.Err() != nil || f.Close() != nil {
 		t.Fatal(err, in.Err())
 	}
-	b, err := fsys.ReadFile(fs, testFile)
+	b, err := fsys.ReadFile(fs, testFile, fsys.LargeFile)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -103,7 +103,7 @@ func write(tb testing.TB, o WriterOptions, points, dels []record) ([]byte, Meta)
 	if err := f.Close(); err != nil {
 		tb.Fatal(err)
 	}
-	b, err := fsys.ReadFile(fs, testFile)
+	b, err := fsys.ReadFile(fs, testFile, fsys.LargeFile)
 	if err != nil {
 		tb.Fatal(err)
 	}

@@ -24,7 +24,8 @@ func TestGolden(t *testing.T) {
 			d.ScanArgs(t, "fixture", &fixture)
 			d.ScanArgs(t, "path", &path)
 			var err error
-			if file, err = fsys.ReadFile(memfs.New(fixtures.Mem(t, fixture)), path); err != nil {
+			file, err = fsys.ReadFile(memfs.New(fixtures.Mem(t, fixture)), path, fsys.LargeFile)
+			if err != nil {
 				t.Fatal(err)
 			}
 		}

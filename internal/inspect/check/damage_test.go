@@ -57,7 +57,7 @@ func (p *patient) path(elem ...string) string {
 
 func (p *patient) read(path string) []byte {
 	p.t.Helper()
-	b, err := fsys.ReadFile(p.base(), path)
+	b, err := fsys.ReadFile(p.base(), path, fsys.LargeFile)
 	p.must(err)
 	return b
 }

@@ -270,7 +270,7 @@ func (c *checker) noteSharedLocks(ctx context.Context) error {
 // lastSettings reads last_tikv.toml. A missing or damaged file is no error here.
 func (c *checker) lastSettings() (compat.Settings, error) {
 	s := compat.Settings{Path: c.store.FS.PathJoin(c.store.Layout.Dir, engine.LastConfig)}
-	b, err := fsys.ReadFile(c.store.FS, s.Path)
+	b, err := fsys.ReadFile(c.store.FS, s.Path, engine.MaxConfig)
 	if err != nil {
 		return s, errs.IgnoreUnreadable(err)
 	}

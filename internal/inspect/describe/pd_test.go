@@ -111,7 +111,7 @@ func TestPDOfTwoClusters(t *testing.T) {
 	// The second PD moves in beside the first.
 	for _, f := range []string{"member/snap/db",
 		"member/wal/0000000000000000-0000000000000000.wal"} {
-		b, err := fsys.ReadFile(fixtures.Disk(other), "/pd/"+f)
+		b, err := fsys.ReadFile(fixtures.Disk(other), "/pd/"+f, fsys.LargeFile)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -103,7 +103,7 @@ func findDataDirs(fs fsys.FS, text string, depth int) []string {
 
 // read returns the text of a file; "" if it cannot be read.
 func read(fs fsys.FS, name string) string {
-	b, err := fsys.ReadFile(fs, name)
+	b, err := fsys.ReadFile(fs, name, fsys.SmallFile)
 	if err != nil {
 		return ""
 	}

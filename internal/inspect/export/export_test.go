@@ -88,11 +88,11 @@ func TestWrite(t *testing.T) {
 	if !slices.Equal(names, want) {
 		t.Errorf("files %q, expected %q", names, want)
 	}
-	use, err := fsys.ReadFile(mem, "/out/Shop-use.txt")
+	use, err := fsys.ReadFile(mem, "/out/Shop-use.txt", fsys.LargeFile)
 	if err != nil || string(use) != "/*! USE `Shop` */;\n" { // the client must pass it on
 		t.Errorf("%s, %v", use, err)
 	}
-	rows, err := fsys.ReadFile(mem, "/out/Shop.orders.000000000.sql")
+	rows, err := fsys.ReadFile(mem, "/out/Shop.orders.000000000.sql", fsys.LargeFile)
 	must(t, err)
 	before, _, _ := bytes.Cut(rows, []byte("INSERT"))
 	for line := range bytes.Lines(before) {

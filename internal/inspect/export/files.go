@@ -272,7 +272,7 @@ func (f *folder) prepare(t mvcc.TS, format Format, source string) error {
 		return errs.IO("create", f.dir, err)
 	}
 	path := f.path("metadata")
-	was, readErr := fsys.ReadFile(f.fs, path)
+	was, readErr := fsys.ReadFile(f.fs, path, fsys.MediumFile)
 	exists, statErr := fsys.Exists(f.fs, path)
 	unreadable := exists && readErr != nil
 	if statErr != nil || unreadable {

@@ -254,7 +254,7 @@ func TestCatalogDoubtsGapsOfTheSchema(t *testing.T) {
 // flip changes a byte in each block of a table.
 func flip(t *testing.T, mem *vfs.MemFS, path string) {
 	t.Helper()
-	b, err := fsys.ReadFile(memfs.New(mem), path)
+	b, err := fsys.ReadFile(memfs.New(mem), path, fsys.LargeFile)
 	must(t, err)
 	for at := 40; at < len(b)-3000; at += 1500 {
 		b[at] ^= 0xFF

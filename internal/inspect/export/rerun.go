@@ -47,7 +47,7 @@ func (f *folder) loadResultSum(j job) (bool, error) {
 	if sum, _ := tidb.NewResultSum(j.done.Table.Info); sum == nil {
 		return true, nil
 	}
-	saved, err := fsys.ReadFile(f.fs, f.path(j.name+sumSuffix))
+	saved, err := fsys.ReadFile(f.fs, f.path(j.name+sumSuffix), fsys.SmallFile)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return false, err
 	}
@@ -72,7 +72,7 @@ func (f *folder) saveCaveats(j job, all caveats) error {
 // loadCaveats adds the caveats that an earlier run has saved to those of the job's table.
 func (f *folder) loadCaveats(j job) error {
 	path := f.path(j.name + noteSuffix)
-	text, err := fsys.ReadFile(f.fs, path)
+	text, err := fsys.ReadFile(f.fs, path, fsys.LargeFile)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -97,7 +97,7 @@ func (f *folder) keepIfFinished(j job, format Format) (bool, error) {
 	if isSummed, err := f.loadResultSum(j); !isSummed || err != nil {
 		return false, err
 	}
-	lines, err := fsys.ReadFile(f.fs, unfit)
+	lines, err := fsys.ReadFile(f.fs, unfit, fsys.LargeFile)
 	if errors.Is(err, os.ErrNotExist) {
 		err = nil
 	}

@@ -44,8 +44,8 @@ func TestRebuild(t *testing.T) {
 			t.Fatal(in, out, err)
 		}
 	}
-	edited, _ := fsys.ReadFile(fs, "scale-out-prod.yaml")
-	written, _ := fsys.ReadFile(fs, "scale-out-prod-2.yaml")
+	edited, _ := fsys.ReadFile(fs, "scale-out-prod.yaml", fsys.LargeFile)
+	written, _ := fsys.ReadFile(fs, "scale-out-prod-2.yaml", fsys.LargeFile)
 	if diff := cmp.Diff("edited"+topologyHeader+`alertmanager_servers:
     - host: h2
       web_port: 3

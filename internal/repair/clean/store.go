@@ -60,7 +60,7 @@ func (c *target) planStore(targets []*target) error {
 	if err != nil || !there {
 		return err
 	}
-	raw, err := fsys.ReadFile(c.fs, c.lastConfigPath())
+	raw, err := fsys.ReadFile(c.fs, c.lastConfigPath(), engine.MaxConfig)
 	if err != nil {
 		return err
 	}

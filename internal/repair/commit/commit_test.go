@@ -164,7 +164,7 @@ func TestDamagedNewFileIsNotPublished(t *testing.T) {
 		damaged := 0
 		damage := func(path string, _ vfs.FileInfo) {
 			if strings.HasSuffix(path, kind+journal.StagedSuffix) {
-				b, err := fsys.ReadFile(fs, path)
+				b, err := fsys.ReadFile(fs, path, fsys.LargeFile)
 				must(t, err)
 				b[len(b)/2] ^= 0xff
 				b[0] ^= 0xff

@@ -24,7 +24,7 @@ func backUpDamagedDicts(s *scan.Store, backup string) error {
 		if !there {
 			continue
 		}
-		b, err := fsys.ReadFile(s.FS, file)
+		b, err := fsys.ReadFile(s.FS, file, fsys.LargeFile)
 		if err != nil {
 			return err
 		}

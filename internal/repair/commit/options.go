@@ -37,7 +37,7 @@ func stageOptions(s *scan.Store, tx *journal.Tx) error {
 		}
 		var text []byte
 		if intact != nil {
-			text, err = fsys.ReadFile(s.FS, intact.Path)
+			text, err = fsys.ReadFile(s.FS, intact.Path, fsys.MediumFile)
 		} else {
 			text, err = newOptions(s, dir)
 		}
@@ -77,7 +77,7 @@ func newOptions(s *scan.Store, dir string) ([]byte, error) {
 	}
 	settings := map[string]string{}
 	if c := cmp.Or(s.Layout.Config, s.Layout.Given); c != nil {
-		b, err := fsys.ReadFile(s.FS, c.Path)
+		b, err := fsys.ReadFile(s.FS, c.Path, engine.MaxConfig)
 		if err != nil {
 			return nil, err
 		}

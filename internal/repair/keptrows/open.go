@@ -94,7 +94,7 @@ type reader struct {
 
 func (r *reader) readIndex(ident raftstate.StoreIdent) error {
 	path := r.fs.PathJoin(dirOf(r.fs, r.tx), indexName)
-	content, err := fsys.ReadFile(r.fs, path)
+	content, err := fsys.ReadFile(r.fs, path, fsys.LargeFile)
 	if errors.Is(err, os.ErrNotExist) {
 		// The regions are unknown, so the store votes on all keys.
 		r.isBare = true

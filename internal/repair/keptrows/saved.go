@@ -19,7 +19,7 @@ type savedNote struct {
 // ListSaved returns the files of NoteSaved. If the note cannot be read, there are none.
 func ListSaved(fs fsys.FS, tx *journal.Tx) []string {
 	var note savedNote
-	content, err := fsys.ReadFile(fs, fs.PathJoin(tx.Backup(), savedName))
+	content, err := fsys.ReadFile(fs, fs.PathJoin(tx.Backup(), savedName), fsys.SmallFile)
 	if err != nil || json.Unmarshal(content, &note) != nil {
 		return nil
 	}

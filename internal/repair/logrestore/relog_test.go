@@ -118,7 +118,7 @@ func TestCatchUp(t *testing.T) {
 	must(t, err)
 	for _, n := range names {
 		if strings.HasSuffix(n, ".log") {
-			b, err := fsys.ReadFile(fs, "/data/db/"+n)
+			b, err := fsys.ReadFile(fs, "/data/db/"+n, fsys.LargeFile)
 			must(t, err)
 			must(t, fsys.WriteFileSync(fs, "/data/db/"+n, b[:len(b)/10], ""))
 		}

@@ -56,7 +56,7 @@ func serve(s *transport.Server, pipes io.ReadWriteCloser) {
 			return &errs.Error{Class: errs.ErrPartial, Op: "stopped in order"}
 		case "read":
 			var b []byte
-			b, err = fsys.ReadFile(fsys.NewOS(), string(arg))
+			b, err = fsys.ReadFile(fsys.NewOS(), string(arg), fsys.LargeFile)
 			_, _ = out.Write(b)
 		case "write":
 			err = os.WriteFile(string(arg), nil, 0o600)
