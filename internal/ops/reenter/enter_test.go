@@ -140,12 +140,26 @@ func TestSelection(t *testing.T) {
 	}
 }
 
+// The files of release 0.8.0 and earlier can be entered, but do not show that they are complete.
+func TestFileWithoutEnd(t *testing.T) {
+	content, err := os.ReadFile(newBank(3).write(t))
+	check(t, err)
+	o := countOnly(t, writeFile(t, "f", strings.Replace(string(content), `"end"`, `"none"`, 1)))
+	r, err := Enter(t.Context(), o)
+	check(t, err)
+	if !slices.Equal(r.Shapes, []Shape{{Shape: orderShape, Transactions: 3}}) ||
+		!slices.Contains(r.Doubts, noEnd) {
+		t.Errorf("%+v", r)
+	}
+	_, err = Revert(t.Context(), RevertOptions{Options: o.Options})
+	wantError(t, err, "no field end")
+}
+
 func TestOnlyCompleteFilesAreUsed(t *testing.T) {
 	content, err := os.ReadFile(newBank(3).write(t))
 	check(t, err)
 	lines := slices.Collect(strings.Lines(string(content)))
 	for cause, file := range map[string]string{
-		"no field end":      writeFile(t, "f", strings.Join(lines[:8], "")),
 		"8 of 9 lines":      writeFile(t, "f", strings.Join(lines[1:], "")),
 		"line 9 is damaged": writeFile(t, "f", string(content[:len(content)-3])),
 		"undo has marked":   writeFile(t, "f", string(content)+"UNDONE: do not enter them.\n"),

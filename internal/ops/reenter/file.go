@@ -89,6 +89,9 @@ type closing struct {
 	doubts []deletedrows.Doubt
 }
 
+// noEnd is the doubt about a file without that field. Release 0.8.0 and earlier wrote such files.
+const noEnd deletedrows.Doubt = "no-end"
+
 // extent is the place of some lines in the file.
 type extent struct{ offset, length int64 }
 
@@ -129,8 +132,8 @@ func (f *file) refuse(reason string) error {
 			"use --include or --exclude")}
 }
 
-// scan calls use for each line, and fails unless the file is complete. So the caller must not
-// act on a line before scan has returned. All bytes also go to copyTo.
+// scan calls use for each line, and fails if the file is seen to be incomplete. So the caller
+// must not act on a line before scan has returned. All bytes also go to copyTo.
 func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, error) {
 	defer progress.Begin(f.fs, "reading the deleted-rows file").Reads(f.size).End()
 	var last line
@@ -160,8 +163,7 @@ func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, e
 
 func (f *file) parseClosing(end gjson.Result, lines int64) (c closing, _ error) {
 	if !end.IsObject() {
-		return c, f.refuse("its last line has no field end, so it is truncated or filtered, " +
-			"or an older release has written it")
+		return closing{doubts: []deletedrows.Doubt{noEnd}}, nil
 	}
 	if want := end.Get("lines"); want.Int() != lines {
 		return c, f.refuse("it is incomplete or edited: it has " + strconv.FormatInt(lines, 10) +

@@ -140,6 +140,8 @@ var doubtTexts = map[deletedrows.Doubt]string{
 	deletedrows.Unlisted:       "a store had versions that could not be saved",
 	deletedrows.MaybeCollected: "GC may have deleted the rows of T",
 	deletedrows.ReplicasDiffer: "the replicas had different rows",
+	noEnd: "the last line has no field end: unless release 0.8.0 or earlier has written the " +
+		"file, it is truncated or filtered",
 }
 
 // DescribeDoubts returns the meaning and the name of each doubt.
