@@ -39,11 +39,13 @@ Go back   Not needed.
 
 `
 
-// reference has all that the help says, and prints once what several commands share.
+// reference has all that the help says, except the examples, which the runbooks have. It prints
+// once what several commands share.
 func reference(root *cobra.Command) string {
 	var b, sections strings.Builder
-	b.WriteString("# Commands\n\nThis page is generated from the help texts:\n" +
-		"`UPDATE_SCRIPTS=1 make test PACKAGES=./cmd/tikv-repair RUN=Reference`.\n\n" +
+	b.WriteString("# Commands\n\n<!-- Generated from the help texts: " +
+		"UPDATE_SCRIPTS=1 make test PACKAGES=./cmd/tikv-repair RUN=Reference -->\n\n" +
+		"With `--help`, most commands also print examples.\n\n" +
 		"If a section does not say what its command changes, the command changes nothing. It " +
 		"then reads the\nstore of a running TiKV as it is now.\n\n")
 	users := map[string]int{}
@@ -73,7 +75,7 @@ func reference(root *cobra.Command) string {
 				}
 			})
 			parts := []string{"tikv-repair " + cmd.Use, strings.TrimPrefix(cmd.Long, readsOnly),
-				cmd.Example, strings.TrimSuffix(own.FlagUsagesWrapped(100), "\n")}
+				strings.TrimSuffix(own.FlagUsagesWrapped(100), "\n")}
 			fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n```\n", cmd.Name(), cmd.Short,
 				strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }),
 					"\n\n"))

@@ -2,8 +2,7 @@
 //
 // A cap bounds a list, a cache or a number of questions. Most are far above anything that a test
 // cluster reaches, so the code beyond them would never run. Each cap that a repair or a reader can
-// meet is therefore read through Of. docs/internals/how-it-works.md lists them, and what happens
-// beyond each.
+// meet is therefore read through Of. docs/limits.md lists those that an operator can notice.
 //
 // Limits that refuse an input, and those that only shorten a message, are plain constants.
 package limits

@@ -51,9 +51,37 @@ func TestMapIsShort(t *testing.T) {
 	t.Error("docs/internals/development.md has no map")
 }
 
-func TestLimitsAreShort(t *testing.T) {
-	if n := len(strings.Fields(page(t, "docs/limits.md"))); n >= 1000 {
-		t.Errorf("docs/limits.md has %d words, must be under 1,000", n)
+// An operator must be able to read the limits that cost data before a repair.
+func TestWorstLimitsAreShort(t *testing.T) {
+	worst := sections(page(t, "docs/limits.md"))[0]
+	if !strings.HasPrefix(worst, "Limits that can cause data loss\n") {
+		t.Error("docs/limits.md must begin with the limits that can cause data loss")
+	}
+	if n := len(strings.Fields(worst)); n >= 1000 {
+		t.Errorf("these limits have %d words, must be under 1,000", n)
+	}
+}
+
+// The manual is short, has one page of limits, and sends no operator to the internals.
+func TestManual(t *testing.T) {
+	limits := regexp.MustCompile(`(?m)^#+ Limits$`)
+	words := 0
+	for _, s := range sources(t, ".md") {
+		if below(s.name, "docs") {
+			words += len(strings.Fields(string(s.text)))
+		} else if !strings.HasPrefix(s.name, "README") {
+			continue
+		}
+		if s.name != "docs/limits.md" && limits.Match(s.text) {
+			t.Errorf("%s has limits, which belong in docs/limits.md", s.name)
+		}
+		isForContributors := s.name == "docs/README.md" || below(s.name, "docs/internals")
+		if !isForContributors && strings.Contains(string(s.text), "internals/") {
+			t.Errorf("%s sends an operator to docs/internals", s.name)
+		}
+	}
+	if words == 0 || words > 50_000 {
+		t.Errorf("docs has %d words, must have at most 50,000", words)
 	}
 }
 

@@ -163,7 +163,7 @@ func bench() error {
 		}
 	}
 	for _, t := range b.tables {
-		fmt.Printf("For tests/bench/README.md, %s\n\n%s\n", t.title, t.text)
+		fmt.Printf("For docs/comparison.md or tests/bench/README.md, %s\n\n%s\n", t.title, t.text)
 	}
 	return failed
 }
@@ -175,7 +175,7 @@ type runner struct {
 	tables                             []*table
 }
 
-// table is a table of tests/bench/README.md.
+// table is a table of docs/comparison.md or tests/bench/README.md.
 type table struct{ title, text string }
 
 // table returns the table with a title. A new one begins with head.

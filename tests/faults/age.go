@@ -246,7 +246,7 @@ func (v *verdict) claimsLostRow(r plan.LossRange) bool {
 func (v *verdict) mayLookTorn(t mvcc.TS) bool { return t < v.life.end || v.isUnknownGarbage(t) }
 
 // isUnknownGarbage tells whether GC has reached a time, although the program assumes that it has
-// not. Without a current PD, it takes GC to be ten minutes behind, as with TiDB; docs/faults.md
+// not. Without a current PD, it takes GC to be ten minutes behind, as with TiDB; docs/limits.md
 // names that limit. The GC of a life can be closer.
 func (v *verdict) isUnknownGarbage(t mvcc.TS) bool {
 	return (!v.withPD || v.life.oldPD) && t < v.life.safePoint &&

@@ -89,7 +89,7 @@ func (v *verdict) isUnreachable(row string) bool {
 
 // looksDestroyed tells whether a row of a dropped table has vanished from intact files, and the
 // program knows no current safe point. It takes that for the work of GC, even if the safe point is
-// before the drop. docs/faults.md names that limit. A real TiDB has a safe point in mysql.tidb.
+// before the drop. docs/limits.md names that limit. A real TiDB has a safe point in mysql.tidb.
 func (v *verdict) looksDestroyed(row string) bool {
 	leavesNoSign := func(b blow) bool {
 		return b.changesRow() && strings.HasSuffix(b.name, "/missing")

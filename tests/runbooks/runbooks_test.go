@@ -60,7 +60,7 @@ func pages(t *testing.T) []string {
 	if err != nil || len(books) < 6 {
 		t.Fatalf("%d runbooks, %v", len(books), err)
 	}
-	for _, example := range []string{"planner.md", "consistency.md", "examination.md"} {
+	for _, example := range []string{"planner.md", "consistency.md"} {
 		books = append(books, filepath.Join(root, "docs", "internals", example))
 	}
 	return append(books, filepath.Join(root, "README.md"))

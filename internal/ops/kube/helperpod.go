@@ -85,7 +85,7 @@ const memoryAnnotation = "tikv-repair/memory"
 // crashes, so the memory follows --memory instead. A limit that the server lacks stays absent.
 func (c *cluster) limitsOfHelper(s *server, size helperSize) amounts {
 	limits := s.container().Resources.Limits
-	// Some lists can exceed --memory: see docs/internals/how-it-works.md.
+	// Some lists can exceed --memory: see docs/limits.md.
 	memory := 2*c.console.Memory + 1<<30
 	if size == tight {
 		memory = c.console.Memory + 256<<20

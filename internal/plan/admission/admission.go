@@ -1,5 +1,5 @@
 // Package admission foretells which stores and regions PD would refuse, from its records and from
-// the disks. docs/start.md lists the rules, and what they cannot see.
+// the disks. docs/start.md has the rules, and docs/limits.md what they cannot see.
 //
 // The rules are those of tikv/pd v8.5.7: server/grpc_service.go PutStore, server/cluster/cluster.go
 // putStoreImpl and checkStores, and pkg/core/region.go PreCheckPutRegion. The package is pure.

@@ -12,8 +12,8 @@ type OpenJob struct {
 	SQLName string `json:"table_sql"` // the name of its table, quoted
 }
 
-// Step returns the step that makes the table of the job right. docs/internals/consistency.md has
-// the trials.
+// Step returns the step that makes the table of the job right. tests/real/sqljobs_test.go has the
+// trials.
 func (j OpenJob) Step() Step {
 	step := Step{Kind: KindJob,
 		What: fmt.Sprintf("When TiDB runs, cancel %s, and check its table", j),
