@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
@@ -18,8 +19,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// Ctrl-C in any step ends a reset with status 130, and the same command again, or undo, ends in
-// order.
+// Ctrl-C or a hangup in any step ends a reset with status 130, and the same command again, or undo,
+// ends in order.
 func TestInterrupt(t *testing.T) {
 	fixtures.Long(t)
 	records := fixtures.Sample(50_000, 200_000)
@@ -50,7 +51,7 @@ func TestInterrupt(t *testing.T) {
 		args := []string{"reset", "--to-ts", ts.String(), "--safe-point", "1",
 			"--force=most-rows-lost", "--yes", "--json", "--progress=none", "--memory", "64MiB",
 			dir}
-		status, sent := interruptAt(t, c.at, args)
+		status, sent := interruptAt(t, c.at, args, []os.Signal{syscall.SIGHUP, os.Interrupt}[i%2])
 		want := 0
 		if sent {
 			want = 130
@@ -92,7 +93,7 @@ func TestInterrupt(t *testing.T) {
 
 // interruptAt runs the tool and sends it a signal when it says something. It returns the exit
 // status and whether the signal was sent.
-func interruptAt(t *testing.T, at string, args []string) (status int, sent bool) {
+func interruptAt(t *testing.T, at string, args []string, with os.Signal) (status int, sent bool) {
 	t.Helper()
 	cmd := exec.Command("tikv-repair", args...)
 	cmd.Dir = t.TempDir() // for the file of deleted rows
@@ -107,7 +108,7 @@ func interruptAt(t *testing.T, at string, args []string) (status int, sent bool)
 	for lines := bufio.NewScanner(talk); lines.Scan(); {
 		said.WriteString(lines.Text() + "\n")
 		if !sent && strings.Contains(lines.Text(), at) {
-			if err := cmd.Process.Signal(os.Interrupt); err != nil {
+			if err := cmd.Process.Signal(with); err != nil {
 				t.Fatal(err)
 			}
 			sent = true

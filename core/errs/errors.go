@@ -47,7 +47,7 @@ var (
 	ErrUsage = errors.New("usage")
 	// ErrDeclined: the operator said no. Exit 32.
 	ErrDeclined = errors.New("declined")
-	// ErrInterrupted: SIGINT or SIGTERM. Exit 130.
+	// ErrInterrupted: SIGINT, SIGTERM or SIGHUP. Exit 130.
 	ErrInterrupted = errors.New("interrupted")
 )
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"regexp"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -51,17 +52,45 @@ func CheckWritable(fs, cleanup FS, name string) error {
 	return err
 }
 
-// RemoveAbandoned deletes the temporary files that killed calls of WriteNewOutput have left in dir,
+// claimedSuffix turns the name of a temporary file into that of the directory that it claims.
+const claimedSuffix = ".d"
+
+// ClaimTempDir returns the name of a new directory in root, for the temporary files of this run. It
+// does not create the directory. If the run is killed before release, the next ClaimTempDir deletes
+// the directory.
+func ClaimTempDir(fs FS, root string) (dir string, release func()) {
+	RemoveAbandoned(fs, root)
+	tmp, f, lock, err := createTemporary(fs, fs.PathJoin(root, "tikv-repair"))
+	if err != nil { // most runs need no directory, and the others fail when they create it
+		return tmp + claimedSuffix, func() {}
+	}
+	f.Close()
+	return tmp + claimedSuffix, func() { removeClaimed(fs, tmp, lock) }
+}
+
+// removeClaimed deletes a locked temporary file. It keeps the file if the directory that it claims
+// cannot be deleted, so that a later run tries again.
+func removeClaimed(fs FS, tmp string, lock io.Closer) {
+	if fs.RemoveAll(tmp+claimedSuffix) == nil {
+		_ = fs.Remove(tmp)
+	}
+	lock.Close()
+}
+
+// RemoveAbandoned deletes what killed callers of WriteNewOutput and ClaimTempDir have left in dir,
 // as far as it can.
 func RemoveAbandoned(fs FS, dir string) {
 	names, _ := fs.List(dir)
 	for _, name := range names {
-		if !temporaryName.MatchString(name) {
+		if !strings.HasSuffix(name, OutputSuffix) || !temporaryName.MatchString(name) {
 			continue
 		}
-		if lock, err := fs.LockFile(fs.PathJoin(dir, name), Flock, LockExclusive); err == nil {
-			_ = fs.Remove(fs.PathJoin(dir, name))
-			lock.Close()
+		tmp := fs.PathJoin(dir, name)
+		if IsStream(fs, tmp) { // opening a pipe would block
+			continue
+		}
+		if lock, err := fs.LockFile(tmp, Flock, LockExclusive); err == nil {
+			removeClaimed(fs, tmp, lock)
 		}
 	}
 }

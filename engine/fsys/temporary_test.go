@@ -35,3 +35,25 @@ func TestRunsShareNoTemporaryFile(t *testing.T) {
 		t.Errorf("%q in %v: %v", content, names, err)
 	}
 }
+
+// A run deletes the temporary directories of dead runs, and of no others.
+func TestTempDirOfAKilledRun(t *testing.T) {
+	fs, root := NewOS(), t.TempDir()
+	deadClaim := filepath.Join(root, "tikv-repair.0123456789abcdef"+OutputSuffix)
+	live, release := ClaimTempDir(fs, root)
+	err := errors.Join(os.MkdirAll(live+"/rows", 0o700), os.WriteFile(deadClaim, nil, 0o600),
+		os.MkdirAll(deadClaim+claimedSuffix+"/rows", 0o700))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, releaseSecond := ClaimTempDir(fs, root)
+	releaseSecond()
+	names, _ := fs.List(root)
+	if _, err := os.Stat(live + "/rows"); err != nil || len(names) != 2 {
+		t.Error(names, err)
+	}
+	release()
+	if names, _ := fs.List(root); len(names) > 0 {
+		t.Error(names)
+	}
+}

@@ -67,6 +67,8 @@ type Env struct {
 	Patience time.Duration
 	// Remote has the hooks with which tests replace the network.
 	Remote transport.Options
+
+	claimedTemp string // see claimTempDir
 }
 
 // Flags are the flags of all commands.
@@ -139,7 +141,7 @@ func New(e Env) *App {
 		screen: &screen{stderr: e.Stderr},
 		ctx:    context.Background(), stopProgress: func() {}}
 	a.pulse = progress.NewPulse(e.Now, a.interruptError)
-	a.Temp = e.FS.PathJoin(e.TempDir, "tikv-repair-"+rand.Text())
+	a.Temp = cmp.Or(e.claimedTemp, e.FS.PathJoin(e.TempDir, "tikv-repair-"+rand.Text()))
 	a.disk, a.Over = e.FS, a.pulse.Watch
 	a.FS = a.Over(e.FS)
 	a.wrapOutput()

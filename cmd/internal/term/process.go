@@ -59,7 +59,14 @@ func Main(version string, add func(*App)) (status int) {
 	}
 	// A reader that goes away, such as head, must not end a repair half way.
 	signal.Ignore(syscall.SIGPIPE)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx := context.Background()
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores it
+		// A terminal that closes can send this signal twice, so it stays caught until the end.
+		hangup, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
+		defer stop()
+		ctx = hangup
+	}
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	// The first signal asks for an orderly end; a second one must end the process whatever it is
 	// doing.
@@ -70,16 +77,25 @@ func Main(version string, add func(*App)) (status int) {
 		}
 	}()
 	if transport.Far(os.Args[1:]) {
-		err := transport.ServeStdio(version, os.Args[1:],
-			func(pipes io.ReadWriteCloser) { ServeFar(ctx, e, add, pipes) })
+		err := transport.ServeStdio(version, os.Args[1:], func(pipes io.ReadWriteCloser) {
+			defer e.claimTempDir()() // only now, as the owner of the store
+			ServeFar(ctx, e, add, pipes)
+		})
 		if err != nil {
 			New(e).PrintError(err)
 		}
 		return exitStatus(err)
 	}
+	defer e.claimTempDir()()
 	a := New(e)
 	add(a)
 	return a.Run(ctx, os.Args[1:])
+}
+
+// claimTempDir chooses App.Temp so that the next run deletes it after a kill -9.
+func (e *Env) claimTempDir() (release func()) {
+	e.claimedTemp, release = fsys.ClaimTempDir(e.FS, e.TempDir)
+	return release
 }
 
 // limitProcess limits the threads that run goroutines, to at most the number of cores.

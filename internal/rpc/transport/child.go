@@ -30,9 +30,9 @@ type child struct {
 // The remote command is the single word sh, which needs no quoting. So it works with any login
 // shell, and with an rsh that uses none.
 func startChild(rsh string) (*child, error) {
-	// Ctrl-C reaches all processes of the terminal. The trap makes rsh ignore it, because the far
-	// end still has to say in which state it leaves the store.
-	c := &child{cmd: exec.Command("/bin/sh", "-c", "trap '' INT; exec "+rsh+" sh"),
+	// Ctrl-C and a hangup reach all processes of the terminal. The trap makes rsh ignore them,
+	// because the far end still has to say in which state it leaves the store.
+	c := &child{cmd: exec.Command("/bin/sh", "-c", "trap '' INT HUP; exec "+rsh+" sh"),
 		ended: make(chan struct{})}
 	stdin, in, err := os.Pipe()
 	if err != nil {

@@ -37,8 +37,9 @@ func Far(args []string) bool {
 // to the control host. It returns when the link has ended.
 func ServeStdio(version string, args []string, serve func(io.ReadWriteCloser)) error {
 	// A broken connection must not kill the process in the middle of a call. The process notices
-	// the end of its input instead, and ends the calls in an orderly way.
-	signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE)
+	// the end of its input instead, and ends the calls in an orderly way. Its caller catches
+	// SIGHUP.
+	signal.Ignore(syscall.SIGPIPE)
 	// The uploaded copy of the program has no file name, so ps would show a number.
 	// The name is only cosmetic, so errors are ignored.
 	if f, err := fsys.NewOS().OpenReadWrite("/proc/self/comm", fsys.DiskWriteCategory); err == nil {
