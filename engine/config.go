@@ -13,6 +13,7 @@ import (
 	"github.com/pelletier/go-toml/v2"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
@@ -127,6 +128,8 @@ func loadConfig(fs fsys.FS, dir string) (c *Config, warnings []string, damage, e
 	switch {
 	case damage == nil:
 		return c, append(warnings, c.Warnings...), nil, nil
+	case errors.Is(damage, errs.ErrUsage): // above a limit of ours; TiKV may accept the file
+		return nil, nil, nil, damage
 	case fromBackup:
 		return nil, warnings, nil, nil // the repair moved it because of its damage
 	}
@@ -186,11 +189,15 @@ func parseTOML(path string, b []byte) (tree map[string]any, err error) {
 			Reason: fmt.Sprintf("line %d: %v", line, cause)}
 	}
 	// Refuse deep nesting before the recursive parser sees it.
-	n, open := 0, 0
+	n, open, keys := 0, 0, 0
 	for line := range bytes.Lines(b) {
 		n++
 		if line = bytes.TrimSpace(line); bytes.HasPrefix(line, []byte("#")) {
 			continue
+		}
+		keys += bytes.Count(line, []byte("="))
+		if bytes.HasPrefix(line, []byte("[")) {
+			keys++
 		}
 		dots := 0 // since the last value or key began
 		for _, c := range line {
@@ -208,6 +215,11 @@ func parseTOML(path string, b []byte) (tree map[string]any, err error) {
 				return nil, bad(n, fmt.Sprintf("more than %d levels of nesting", maxNesting))
 			}
 		}
+	}
+	if keys > fsys.MaxKeys {
+		return nil, &errs.Error{Class: errs.ErrUsage, Op: "read", Path: path,
+			Reason: fmt.Sprintf("the file has %d keys, but the limit is %d", keys, fsys.MaxKeys),
+			Advice: hint.Words("check that this is the right file")}
 	}
 	err = toml.Unmarshal(b, &tree)
 	if at := new(toml.DecodeError); errors.As(err, &at) {

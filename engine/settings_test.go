@@ -84,3 +84,16 @@ func TestSetAsideConfigStillNamesPaths(t *testing.T) {
 		t.Errorf("%+v, %v", l, err)
 	}
 }
+
+// A last_tikv.toml above a limit is not damaged: the tool must not ignore its paths.
+func TestOversizedLastConfigIsRefused(t *testing.T) {
+	for _, extra := range []string{strings.Repeat("[[a]]\n", fsys.MaxKeys),
+		strings.Repeat("\n", engine.MaxConfig)} {
+		files := tree{"/s/db/CURRENT": "", "/s/" + raftlog: "",
+			"/s/last_tikv.toml": toml("/s", "") + extra}
+		_, err := discover(t, files, "/s", engine.Overrides{})
+		if !errors.Is(err, errs.ErrUsage) || !strings.Contains(err.Error(), "the file has") {
+			t.Error(err)
+		}
+	}
+}

@@ -264,6 +264,21 @@ type TTL struct {
 	Enable      bool   `json:"enable"`
 }
 
+// maxWidth bounds paddedWidth. TiDB allows at most 255. The columns of a view can be wider, but
+// have no values.
+const maxWidth = 1<<16 - 1
+
+// paddedWidth returns the bytes, bits or decimal places to which each value of the type is padded.
+func (t *FieldType) paddedWidth() int64 {
+	switch t.Tp {
+	case typeString, typeBit:
+		return t.Flen
+	case typeDecimal, typeTime, typeDatetime, typeTimestamp:
+		return t.Decimal
+	}
+	return 0
+}
+
 // ParseTableInfo reads the value of a TableKey.
 func ParseTableInfo(value []byte) (*TableInfo, error) {
 	t := &TableInfo{}
@@ -278,6 +293,10 @@ func ParseTableInfo(value []byte) (*TableInfo, error) {
 			if *n == 1<<32-1 { // old copies of schemas have -1, "not set", as an unsigned number
 				*n = -1
 			}
+		}
+		if width := c.Type.paddedWidth(); t.View == nil && (width < -1 || width > maxWidth) {
+			return nil, fmt.Errorf("TableInfo: column %d of table %d has the width %d, but the "+
+				"limit is %d", c.ID, t.ID, width, maxWidth)
 		}
 		c.Type.Charset = strings.ToLower(c.Type.Charset)
 		if t.Version < 2 && c.Version < 2 {

@@ -245,6 +245,9 @@ func (f *Frozen) freezeFile(path string, newest bool) error {
 	}
 	held := &frozenFile{File: file, info: info, size: info.Size()}
 	if ext := filepath.Ext(path); newest && (ext == ".raftlog" || ext == ".rewrite") {
+		if err := checkSize(path, held.size, LargeFile); err != nil {
+			return errors.Join(err, file.Close())
+		}
 		if held.content, err = io.ReadAll(io.NewSectionReader(file, 0, held.size)); err != nil {
 			return errors.Join(errs.IO("read", path, err), file.Close())
 		}

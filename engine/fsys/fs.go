@@ -118,30 +118,40 @@ const (
 // ReadFile returns the entire content of name. It refuses a file of more than limit bytes without
 // reading it. That error has class ErrUsage, so no caller takes the file for damaged or missing.
 func ReadFile(fs FS, name string, limit int64) ([]byte, error) {
-	f, err := fs.Open(name)
+	f, size, err := OpenAtMost(fs, name, limit)
 	if err != nil {
-		return nil, errs.IO("open", name, err)
-	}
-	defer f.Close()
-	st, err := f.Stat()
-	if err != nil {
-		return nil, errs.IO("stat", name, err)
-	}
-	if err := CheckSize(name, st.Size(), limit); err != nil {
 		return nil, err
 	}
-	all := bytes.NewBuffer(make([]byte, 0, st.Size()+bytes.MinRead))
-	if !st.Mode().IsRegular() {
-		limit = min(limit, maxUnsized)
-	}
-	if _, err := all.ReadFrom(newLimitedReader(f, name, limit)); err != nil {
+	defer f.Close()
+	all := bytes.NewBuffer(make([]byte, 0, size+bytes.MinRead))
+	if _, err := all.ReadFrom(f); err != nil {
 		return nil, errs.IO("read", name, err)
 	}
 	return all.Bytes(), nil
 }
 
-// CheckSize returns the refusal of ReadFile if size is above limit.
-func CheckSize(name string, size, limit int64) error {
+// OpenAtMost opens a file and returns its size, with the refusal of ReadFile. The reader fails if a
+// device or a growing file gives too many bytes.
+func OpenAtMost(fs FS, name string, limit int64) (_ io.ReadCloser, size int64, _ error) {
+	f, err := fs.Open(name)
+	if err != nil {
+		return nil, 0, errs.IO("open", name, err)
+	}
+	st, err := f.Stat()
+	if err == nil {
+		err = checkSize(name, st.Size(), limit)
+	}
+	if err != nil {
+		f.Close()
+		return nil, 0, errs.IO("stat", name, err)
+	}
+	if !st.Mode().IsRegular() {
+		limit = min(limit, maxUnsized)
+	}
+	return readCloser{newLimitedReader(f, name, limit), f}, st.Size(), nil
+}
+
+func checkSize(name string, size, limit int64) error {
 	if size <= limit {
 		return nil
 	}

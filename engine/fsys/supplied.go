@@ -215,7 +215,7 @@ func statSupplied(fs FS, name string, limit int64) (os.FileInfo, error) {
 	case st.IsDir():
 		return nil, wrongFileError(name, "this is a directory")
 	case st.Mode().IsRegular():
-		return st, CheckSize(name, st.Size(), limit)
+		return st, checkSize(name, st.Size(), limit)
 	}
 	return st, nil
 }

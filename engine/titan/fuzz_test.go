@@ -39,7 +39,7 @@ func FuzzManifest(f *testing.F) {
 	f.Add(manifest(edit(1, 5, 10, 3), edit(11, 2, 100), edit(13, 3, 50, 1, 0, "a", "b"),
 		edit(12, 2)))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m, err := titan.ParseManifest("M", b)
+		m, err := parseManifest(b)
 		if err != nil && !errors.Is(err, errs.ErrCorrupt) && !errors.Is(err, errs.ErrUnsupported) {
 			t.Errorf("error without a class: %v", err)
 		}
@@ -55,7 +55,7 @@ func FuzzEdit(f *testing.F) {
 	f.Add(edit(14, 3, 50, 1, 0, 0, "a", "b"))
 	f.Add(edit(11, 2, 100, 12, 2))
 	f.Fuzz(func(t *testing.T, e []byte) {
-		m, err := titan.ParseManifest("M", manifest(e))
+		m, err := parseManifest(manifest(e))
 		if err != nil && !errors.Is(err, errs.ErrCorrupt) {
 			t.Errorf("error without a class: %v", err)
 		}

@@ -1,13 +1,13 @@
 package titan
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -79,20 +79,22 @@ func LoadManifest(fs fsys.FS, dir string) (*Manifest, error) {
 		return nil, errs.Corruptf(current, 0, "does not name a MANIFEST")
 	}
 	path := fs.PathJoin(dir, name)
-	b, err = fsys.ReadFile(fs, path, fsys.LargeFile)
+	// The file grows until TiKV restarts, so no size is too large.
+	f, size, err := fsys.OpenAtMost(fs, path, math.MaxInt64)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, errs.Corruptf(current, 0, "it names %s, which is missing", path)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return ParseManifest(path, b)
+	defer f.Close()
+	return ParseManifest(path, f, size)
 }
 
 // ParseManifest decodes an entire MANIFEST of titandb; path is for errors only.
-func ParseManifest(path string, b []byte) (*Manifest, error) {
+func ParseManifest(path string, r io.Reader, size int64) (*Manifest, error) {
 	m := &Manifest{Path: path, Files: map[uint64]File{}}
-	torn, err := eachRecord(path, b, func(off int64, record []byte) error {
+	torn, err := eachRecord(path, r, size, func(off int64, record []byte) error {
 		switch err := m.apply(record); {
 		case errors.Is(err, errUnknownTag):
 			return errs.UnknownTypef(path, off, "%v", err)
@@ -111,9 +113,9 @@ func ParseManifest(path string, b []byte) (*Manifest, error) {
 // eachRecord calls fn with every record and its offset. A record cut off by the end of the file is
 // dropped, as the engine does at open, and its length returned. Any other damage is an error: a
 // lost edit would turn a live blob file into a missing one.
-func eachRecord(path string, b []byte, fn func(off int64, record []byte) error) (torn int64,
-	err error) {
-	r := wal.NewReader(bytes.NewReader(b), path, 0)
+func eachRecord(path string, file io.Reader, size int64,
+	fn func(off int64, record []byte) error) (torn int64, err error) {
+	r := wal.NewReader(file, path, 0)
 	for {
 		record, off, err := r.Next()
 		var damage *wal.Damage
@@ -125,7 +127,7 @@ func eachRecord(path string, b []byte, fn func(off int64, record []byte) error) 
 		case errors.Is(err, io.EOF):
 			return torn, nil
 		case errors.As(err, &damage) && damage.Kind.Torn():
-			torn = int64(len(b)) - damage.Offset
+			torn = size - damage.Offset
 		case errors.As(err, &damage):
 			return 0, errs.Undecodablef(path, damage.Offset, "%s", damage.Reason)
 		default:

@@ -322,7 +322,7 @@ func TestManifestRules(t *testing.T) {
 	big := strings.Repeat("x", 40000) // crosses a block
 	good := manifest(edit(1, 5, 10, 3), edit(11, 2, 100), edit(),
 		edit(14, 3, 50, 1, 0, 0, "a", big), edit(12, 2), edit(1, 9))
-	m, err := titan.ParseManifest("M", good)
+	m, err := parseManifest(good)
 	if err != nil || len(m.Files) != 1 || m.NextNumber != 9 || string(m.Files[3].Largest) != big ||
 		!m.Files[3].HasMeta {
 		t.Fatalf("%+v, %v", m, err)
@@ -341,7 +341,7 @@ func TestManifestRules(t *testing.T) {
 		"wide level":       {manifest(edit(14, 3, 50, 1, 1<<40)), "32 bits"},
 		"flipped bit":      {flip(good, 9), "checksum"},
 	} {
-		if _, err := titan.ParseManifest("M", tc.b); !errors.Is(err, errs.ErrCorrupt) ||
+		if _, err := parseManifest(tc.b); !errors.Is(err, errs.ErrCorrupt) ||
 			!strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", name, err, tc.want)
 		}
@@ -349,7 +349,7 @@ func TestManifestRules(t *testing.T) {
 	// Cut anywhere: what is whole counts, what is torn is measured, nothing else is said.
 	ends := map[int]bool{len(good): true}
 	for cut := len(good) - 1; cut >= 0; cut -= max(1, cut/400) {
-		m, err := titan.ParseManifest("M", good[:cut])
+		m, err := parseManifest(good[:cut])
 		if err != nil {
 			t.Fatalf("cut at %d: %v", cut, err)
 		}
@@ -422,4 +422,8 @@ func TestObsoleteFileIsNamed(t *testing.T) {
 	if s.Unnamed != 1 {
 		t.Errorf("%d unnamed files, want only 000003.blob", s.Unnamed)
 	}
+}
+
+func parseManifest(b []byte) (*titan.Manifest, error) {
+	return titan.ParseManifest("M", bytes.NewReader(b), int64(len(b)))
 }

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"errors"
 	"path"
 	"strings"
 
@@ -67,6 +68,10 @@ func (c *checker) readInstalledConfig(last compat.Settings) compat.Settings {
 		}
 	}
 	values, err := engine.Settings(config.Path, content)
+	if errors.Is(err, errs.ErrUsage) { // above a limit of ours; TiKV may accept the file
+		c.noteUnchecked("settings: " + errs.Reason(err))
+		return config
+	}
 	if err != nil {
 		c.add(&problem.RefusedSetting{Store: c.storeID(), Path: config.Path,
 			Reason: errs.Reason(err), Change: problem.NextStep(hint.Words("correct the file"))})

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strconv"
@@ -97,11 +98,27 @@ func (f *folder) keepIfFinished(j job, format Format) (bool, error) {
 	if isSummed, err := f.loadResultSum(j); !isSummed || err != nil {
 		return false, err
 	}
-	lines, err := fsys.ReadFile(f.fs, unfit, fsys.LargeFile)
-	if errors.Is(err, os.ErrNotExist) {
-		err = nil
-	}
+	lines, err := countLines(f.fs, unfit)
 	j.done.Kept++
-	j.done.Unfit += int64(bytes.Count(lines, []byte("\n")))
+	j.done.Unfit += lines
 	return true, errors.Join(err, f.loadCaveats(j))
+}
+
+// countLines returns the number of lines of a file of any size; 0 if the file does not exist.
+func countLines(fs fsys.FS, path string) (lines int64, err error) {
+	f, err := fs.Open(path)
+	if err != nil {
+		return 0, errs.IgnoreUnreadable(errs.IO("open", path, err))
+	}
+	defer f.Close()
+	for buffer := make([]byte, 64<<10); ; {
+		n, err := f.Read(buffer)
+		lines += int64(bytes.Count(buffer[:n], []byte("\n")))
+		if err == io.EOF {
+			return lines, nil
+		}
+		if err != nil {
+			return 0, errs.IO("read", path, err)
+		}
+	}
 }

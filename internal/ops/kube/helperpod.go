@@ -8,8 +8,6 @@ import (
 	"path"
 	"slices"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
@@ -42,7 +40,7 @@ func (h *helpers) readTemplates(fs fsys.FS) error {
 		var job struct {
 			Spec struct{ Template map[string]any }
 		}
-		if err = yaml.Unmarshal(text, &job); err == nil {
+		if err = fsys.UnmarshalYAML(text, &job); err == nil {
 			h.templates[role], err = json.Marshal(job.Spec.Template)
 		}
 		if err != nil {

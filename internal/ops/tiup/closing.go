@@ -68,7 +68,7 @@ type entry struct {
 // parseEntries returns the servers of all roles in the text of meta.yaml.
 func parseEntries(text []byte) (all []entry, err error) {
 	var m struct{ Topology map[string]yaml.Node }
-	if err := yaml.Unmarshal(text, &m); err != nil {
+	if err := fsys.UnmarshalYAML(text, &m); err != nil {
 		return nil, err
 	}
 	for _, section := range slices.Sorted(maps.Keys(m.Topology)) {

@@ -14,8 +14,6 @@ import (
 	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
@@ -180,7 +178,7 @@ func Load(fs fsys.FS, home, name string) (*Cluster, error) {
 
 // parseMeta decodes meta.yaml, and sets the version and the nodes of the cluster.
 func (c *Cluster) parseMeta(b []byte) (m meta, err error) {
-	if err := yaml.Unmarshal(b, &m); err != nil {
+	if err := fsys.UnmarshalYAML(b, &m); err != nil {
 		return m, err
 	}
 	c.Version, c.topology = m.Version, m.Topology
@@ -209,7 +207,7 @@ func (c *Cluster) readScaleOut(fs fsys.FS, lock string) {
 	}
 	c.ScaleOut = lock
 	var m meta
-	if yaml.Unmarshal(b, &m.Topology) != nil {
+	if fsys.UnmarshalYAML(b, &m.Topology) != nil {
 		return
 	}
 	added, _ := m.nodes()
