@@ -140,7 +140,7 @@ var undoneUntil = map[undo.UndoStep]string{
 func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 	question string) (undo.Options, error) {
 	o := undo.Options{RepairID: flags.planID, Spell: a.Spell, Until: undo.UndoStep(flags.until),
-		ControlFS: a.FS}
+		ControlFS: a.FS, Detail: undo.Detail(a.JSON)}
 	var err error
 	if o.Force, err = parseForce(flags.force); err != nil {
 		return o, err

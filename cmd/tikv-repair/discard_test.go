@@ -241,7 +241,7 @@ func TestKilledDiscardKeepsTheDuties(t *testing.T) {
 		for _, left := range []*vfs.MemFS{clone(disk), disk.CrashClone(vfs.CrashCloneCfg{})} {
 			before := stateOn(t, left, twoStores)
 			wantOn(t, left, 0, "discard --yes /store0")
-			repairs := must(undo.Status(memfs.New(left), "/store0"))
+			repairs := must(undo.Status(memfs.New(left), "/store0", undo.WithLists))
 			if after := stateOn(t, left, twoStores); before != want || after != want ||
 				len(repairs) != 1 || !repairs[0].Discarded || repairs[0].Result == nil {
 				t.Fatalf("after %d writes: %s\nthen: %s\n%d repairs", writes, before, after,

@@ -111,7 +111,8 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 				want, uid, gid := fs.FileMode(0o640), 1234, 1235
 				if st.IsDir() {
 					want = 0o750
-				} else if st.Name() == "plan.json" || st.Name() == "result.json" {
+				} else if n := strings.TrimSuffix(st.Name(), ".short"); n == "plan.json" ||
+					n == "result.json" {
 					want = 0o600 // they can hold values
 				} else if strings.HasPrefix(st.Name(), "deleted-rows-") {
 					want, uid, gid = 0o600, 1000, 1000 // beside the store, for the user of sudo

@@ -50,7 +50,7 @@ func (all statuses) Spell(spell hint.Speller) {
 // not be read. typed are args as the operator has typed them.
 func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	// dirs begins with the given directories. The other stores of their repairs follow.
-	dirs, all := a.Survey(ctx, a.TryReach(args)), statuses{}
+	dirs, all := a.Survey(ctx, a.TryReach(args), undo.Detail(a.JSON || a.Verbose)), statuses{}
 	for _, s := range dirs[:len(args)] {
 		if s.Absent && a.deployed == nil { // a lost node of a deployment may have no directory
 			s.Err = &errs.Error{Class: errs.ErrNotStore, Op: "status", Path: s.Dir,

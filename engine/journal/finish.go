@@ -32,7 +32,8 @@ func (t *Tx) FinishKeepingMark(result any) error {
 // FinishFenced records the result and keeps the fence, because the repair of other stores is
 // unfinished.
 func (t *Tx) FinishFenced(result any) error {
-	if err := writeJSON(t.fs, t.fs.PathJoin(t.backup, "result.json"), result, private); err != nil {
+	path := t.fs.PathJoin(t.backup, "result.json")
+	if err := writeWithShort(t.fs, path, result, writeResult); err != nil {
 		return err
 	}
 	t.J.State, t.J.Rejected = Done, ""

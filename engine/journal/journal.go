@@ -171,10 +171,6 @@ func writeJSON(fs fsys.FS, path string, v any, like string) error {
 	return fsys.ReplaceFile(fs, path, ".tmp", text.Bytes(), like)
 }
 
-// Line is encoded JSON in pieces, without a newline. If the plan passed to Begin is a Line, Begin
-// joins the pieces instead of encoding the plan.
-type Line [][]byte
-
 // Streamed writes encoded JSON without a newline. If the plan passed to Begin is a Streamed, it
 // need not fit into memory.
 type Streamed func(io.Writer) error
@@ -189,8 +185,6 @@ func writeLine(fs fsys.FS, path string, v any) error {
 	switch v := v.(type) {
 	case Streamed:
 		err = cmp.Or(v(w), w.WriteByte('\n'))
-	case Line:
-		_, err = w.Write(append(bytes.Join(v, nil), '\n'))
 	default:
 		err = json.NewEncoder(w).Encode(v)
 	}
@@ -203,16 +197,28 @@ func writeLine(fs fsys.FS, path string, v any) error {
 	return fsys.RenameSync(fs, path+".tmp", path)
 }
 
-func readJSON(fs fsys.FS, path string, v any) error {
-	f, err := fs.Open(path)
+// writeResult is writeJSON for a private file: a result can quote values.
+func writeResult(fs fsys.FS, path string, v any) error { return writeJSON(fs, path, v, private) }
+
+// MaxPlanFile is the size of the largest plan file, in bytes: about seven million regions without a
+// quorum. The tool neither reads nor writes a larger one.
+const MaxPlanFile = 16 << 30
+
+// readJSON decodes a file of at most limit bytes.
+func readJSON(fs fsys.FS, path string, limit int64, v any) error {
+	f, _, err := fsys.OpenAtMost(fs, path, limit)
 	if err != nil {
-		return errs.IO("open", path, err)
+		return err
 	}
 	defer f.Close()
 	b, err := readMembers(f, v)
 	if err != nil {
 		return errs.IO("read", path, err)
 	}
+	return decodeJSON(path, b, v)
+}
+
+func decodeJSON(path string, b []byte, v any) error {
 	if err := json.Unmarshal(b, v); err != nil {
 		return &errs.Error{Class: errs.ErrCorrupt, Op: "read", Path: path, Err: err,
 			Advice: hint.Words("restore this file of tikv-repair from a copy, or move the " +

@@ -3,6 +3,7 @@ package journal
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"io"
 	"reflect"
 	"slices"
@@ -13,16 +14,19 @@ import (
 // it. encoding/json would hold and parse all of it. This file skips the others while it reads.
 
 // readMembers returns the JSON object in r without the members for which v has no field. It checks
-// no syntax: the caller decodes the result.
+// no syntax: the caller decodes the result. It stops at a zero byte, which no JSON has. So a file
+// that damage has enlarged need not fit into memory.
 func readMembers(r io.Reader, v any) ([]byte, error) {
 	names, isStruct := memberNames(v)
-	if !isStruct {
-		return io.ReadAll(r)
-	}
-	f := memberFilter{names: names}
+	f := memberFilter{names: names, wantsAll: !isStruct}
 	_, err := io.Copy(&f, r)
+	if errors.Is(err, errZeroByte) {
+		return append(f.out, 0), nil
+	}
 	return f.out, err
 }
+
+var errZeroByte = errors.New("a zero byte")
 
 // memberNames returns the JSON names of the fields of *v. isStruct is false if v may take others.
 func memberNames(v any) (names []string, isStruct bool) {
@@ -41,8 +45,9 @@ func memberNames(v any) (names []string, isStruct bool) {
 // memberFilter copies a JSON object to out, with null as the value of each member that is not in
 // names. It tracks only strings and brackets.
 type memberFilter struct {
-	names []string
-	out   []byte
+	names    []string
+	wantsAll bool
+	out      []byte
 
 	depth             int
 	inString, escaped bool
@@ -53,6 +58,8 @@ type memberFilter struct {
 func (f *memberFilter) Write(text []byte) (int, error) {
 	for _, c := range text {
 		switch {
+		case c == 0:
+			return 0, errZeroByte
 		case f.inString:
 			f.inString, f.escaped = f.escaped || c != '"', !f.escaped && c == '\\'
 		case c == '"':
@@ -79,6 +86,6 @@ func (f *memberFilter) Write(text []byte) (int, error) {
 // wantsMember looks at the name at the end of out. Like encoding/json, it ignores case.
 func (f *memberFilter) wantsMember() bool {
 	name := bytes.Trim(f.out[f.nameStart:], "\" \t\r\n")
-	return slices.ContainsFunc(f.names,
+	return f.wantsAll || slices.ContainsFunc(f.names,
 		func(n string) bool { return bytes.EqualFold([]byte(n), name) })
 }

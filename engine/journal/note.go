@@ -34,7 +34,7 @@ func (t *Tx) Note(why error) {
 // Stopped returns the error that Note recorded last, or "" if there is none that can be read.
 func (t *Tx) Stopped() string {
 	var n stopNote
-	if err := readJSON(t.fs, t.fs.PathJoin(t.backup, stopFile), &n); err != nil {
+	if err := readJSON(t.fs, t.fs.PathJoin(t.backup, stopFile), fsys.MediumFile, &n); err != nil {
 		return ""
 	}
 	return n.Error

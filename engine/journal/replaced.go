@@ -55,7 +55,7 @@ func Replaced(fs fsys.FS, dataDir string) (out []manifest.Replaced, err error) {
 			continue
 		}
 		var r manifest.Replaced
-		err := readJSON(fs, fs.PathJoin(dataDir, name), &r)
+		err := readJSON(fs, fs.PathJoin(dataDir, name), fsys.LargeFile, &r)
 		if errs.Unreadable(err) {
 			continue // ignore a damaged list
 		}

@@ -33,6 +33,8 @@ type Tx struct {
 	dir    string     // data directory
 	backup string     // backup directory of this plan, or its record
 	J      Journal
+
+	prefersShort bool // set by Short
 }
 
 // Backup returns the directory with the journal, the plan and the result: the backup or the record.
@@ -118,7 +120,7 @@ func begin(fs fsys.FS, dataDir, planID, command string, plan any, dirs []string,
 		return nil, err
 	}
 	// On one line: a plan can have very many regions.
-	if err := writeLine(fs, fs.PathJoin(t.backup, "plan.json"), plan); err != nil {
+	if err := writeWithShort(fs, fs.PathJoin(t.backup, "plan.json"), plan, writeLine); err != nil {
 		return nil, err
 	}
 	return t, t.reserveSpace()
@@ -148,7 +150,7 @@ func Open(fs fsys.FS, dataDir, planID string) (*Tx, error) {
 	}
 	file := fs.PathJoin(t.backup, "journal.json")
 	t.J = Journal{}
-	err = readJSON(fs, file, &t.J)
+	err = readJSON(fs, file, fsys.LargeFile, &t.J)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "open undo files", Path: t.backup,
 			Reason: fmt.Sprintf("there is no journal of plan %s", planID),
@@ -170,12 +172,10 @@ func Open(fs fsys.FS, dataDir, planID string) (*Tx, error) {
 }
 
 // Plan decodes plan.json of the backup.
-func (t *Tx) Plan(v any) error { return readJSON(t.fs, t.fs.PathJoin(t.backup, "plan.json"), v) }
+func (t *Tx) Plan(v any) error { return t.readRecorded("plan.json", v) }
 
 // Result decodes result.json of the backup. Without that file the error is os.ErrNotExist.
-func (t *Tx) Result(v any) error {
-	return readJSON(t.fs, t.fs.PathJoin(t.backup, "result.json"), v)
-}
+func (t *Tx) Result(v any) error { return t.readRecorded("result.json", v) }
 
 // Restart deletes the files of an interrupted staging, so that staging can begin anew. The state
 // must be begun.

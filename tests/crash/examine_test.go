@@ -94,7 +94,7 @@ func (w *world) examine(label string, live *vfs.MemFS) {
 		if !s.fenced {
 			w.whole(label, s)
 		}
-		if _, err := undo.Status(memfs.New(mem), dataDir); err != nil {
+		if _, err := undo.Status(memfs.New(mem), dataDir, undo.WithLists); err != nil {
 			w.fail(label, "status: %v", err)
 		}
 		if next := status.Next(memfs.New(mem), dataDir); s.mark &&

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
+	"github.com/tikv-repair/tikv-repair/tests/repairs/status"
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
@@ -191,6 +192,7 @@ func TestLostBlobsComeFromTheLogs(t *testing.T) {
 		t.Errorf("rows of %q may be lost", res.MayLack)
 	}
 	sameRowsAs(t, w.read(t), want)
+	status.CheckShortForms(t, fixtures.Disk(w.mem), w.dir)
 }
 
 // rewound returns v857-levels after a rewind. Its raft logs still have the deleted versions.

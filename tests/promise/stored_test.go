@@ -100,7 +100,7 @@ func copyOf(t *testing.T, from *vfs.MemFS) *vfs.MemFS {
 // status: the first store has the repair, and its fence unless the repair was done.
 func (s scene) status(t *testing.T, fs fsys.FS) {
 	t.Helper()
-	list, err := undo.Status(fs, "/"+s.stores[0])
+	list, err := undo.Status(fs, "/"+s.stores[0], undo.WithLists)
 	must(t, err)
 	if len(list) != 1 {
 		t.Fatalf("status: %d repairs", len(list))
@@ -117,7 +117,7 @@ func (s scene) undo(t *testing.T, what string, fs fsys.FS) {
 	before := fixtures.Mem(t, s.fixture)
 	for _, dir := range s.stores {
 		dir = "/" + dir
-		if list, err := undo.Status(fs, dir); err != nil || len(list) > 0 {
+		if list, err := undo.Status(fs, dir, undo.WithLists); err != nil || len(list) > 0 {
 			must(t, err)
 			_, err := undo.Undo(fs, dir, undo.Options{})
 			must(t, err)
@@ -161,7 +161,7 @@ func (s scene) rows(t *testing.T, fs fsys.FS) {
 // back.
 func TestOutdatedPlan(t *testing.T) {
 	fs := fixtures.Disk(load(t, "54c56aa", scenes[2]))
-	list, err := undo.Status(fs, "/store0")
+	list, err := undo.Status(fs, "/store0", undo.WithLists)
 	must(t, err)
 	p, err := agent.ReadPlan(fs, fs.PathJoin(list[0].Path, "plan.json"))
 	must(t, err)
@@ -172,7 +172,7 @@ func TestOutdatedPlan(t *testing.T) {
 		!strings.Contains(errs.Next(err), "tikv-repair recover") {
 		t.Errorf("%v\nnext: %s", err, errs.Next(err))
 	}
-	if list, err := undo.Status(fs, "/store1"); err != nil || len(list) > 0 {
+	if list, err := undo.Status(fs, "/store1", undo.WithLists); err != nil || len(list) > 0 {
 		t.Errorf("%+v, %v", list, err)
 	}
 }

@@ -43,7 +43,7 @@ func TestStatusOfAPlan(t *testing.T) {
 	const dir, file = "/store0", "/store0/tikv-repair/plan-test/plan.json"
 	check := func(when, state, next, wrong string, fenced bool) {
 		t.Helper()
-		bs, err := undo.Status(fixtures.Disk(f.fs), dir)
+		bs, err := undo.Status(fixtures.Disk(f.fs), dir, undo.WithLists)
 		must(t, err)
 		if len(bs) != 1 {
 			t.Fatalf("%s: %d repairs", when, len(bs))

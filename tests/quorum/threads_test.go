@@ -7,13 +7,16 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
+	"github.com/tikv-repair/tikv-repair/tests/repairs/status"
 )
 
 // After lost stores, recover makes the same plan and writes the same bytes with any threads.
@@ -76,5 +79,33 @@ func TestRecordIsNotReadBack(t *testing.T) {
 		plan.Options{PlanID: "p", FailedStores: []uint64{1002, 1003}})
 	if n := reads.Of("plan.json"); n > 0 {
 		t.Errorf("%d bytes of plan.json were read", n)
+	}
+}
+
+// status, undo and discard do not read the files that grow with the regions.
+func TestShortForms(t *testing.T) {
+	t.Parallel()
+	t3 := mvcc.TS(fixtures.Facts(t, "single-default").T3)
+	for _, toTS := range []mvcc.TS{0, t3} {
+		mem := fixtures.CrashMem(t, "single-default")
+		must(t, many.Grow(fixtures.Disk(mem), "/data", t3, 10, 10))
+		repairCounted(t, mem, subset{survive: []string{"/data"}}, "recover",
+			plan.Options{PlanID: "p", FailedStores: []uint64{1002, 1003}, ToTS: toTS})
+		status.CheckShortForms(t, fixtures.Disk(mem), "/data")
+
+		discarded := fixtures.Disk(mem.CrashClone(vfs.CrashCloneCfg{}))
+		_, err := undo.Discard(discarded, "/data",
+			undo.Options{Force: map[string]bool{new(problem.RowsNotSaved).Name(): true}})
+		must(t, err)
+		status.CheckShortForms(t, discarded, "/data") // now of the record
+
+		reads := fixtures.CountReads(fixtures.Disk(mem))
+		_, err = undo.Undo(reads, "/data", undo.Options{})
+		must(t, err)
+		_, err = undo.Discard(reads, "/data", undo.Options{})
+		must(t, err)
+		if n := reads.Of("plan.json") + reads.Of("result.json"); n > 0 {
+			t.Errorf("T = %d: undo and discard have read %d bytes of the entire files", toTS, n)
+		}
 	}
 }

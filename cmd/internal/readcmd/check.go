@@ -169,7 +169,7 @@ func (a *App) judge(ctx context.Context, c *checkRun) (*recommend.Verdict, error
 	if !c.Checksums && !c.HasRunningStore() {
 		c.Location, _ = a.FindLocation(ctx, c.GivenDirs) // reported with the other link errors
 	}
-	c.LastRepair = undo.StateAt(a.Survey(ctx, a.TryReach(c.GivenDirs)), c.Location)
+	c.LastRepair = undo.StateAt(a.Survey(ctx, a.TryReach(c.GivenDirs), undo.Brief), c.Location)
 	if err := a.checkReplicas(ctx, c); err != nil {
 		return nil, err
 	}

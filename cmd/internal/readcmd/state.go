@@ -21,19 +21,21 @@ import (
 // Survey returns the status of the given directories, followed by that of the other stores of their
 // repairs. It does not log in to a host only because a backup names it. So it asks another store
 // only if that is on this machine, or belongs to the deployment (a.Nodes).
-func (a *App) Survey(ctx context.Context, given []term.Store) []*undo.DirStatus {
+func (a *App) Survey(ctx context.Context, given []term.Store,
+	detail undo.Detail) []*undo.DirStatus {
 	const anyHost = false
-	return a.survey(ctx, given, anyHost)
+	return a.survey(ctx, given, anyHost, detail)
 }
 
 // StateOnAllHosts is State for undo and discard. These log in to the hosts that a backup names.
 func (a *App) StateOnAllHosts(ctx context.Context, given []term.Store) undo.State {
 	const anyHost = true
-	return undo.StateOf(a.survey(ctx, given, anyHost))
+	return undo.StateOf(a.survey(ctx, given, anyHost, undo.Brief))
 }
 
 // survey does the work of Survey. If anyHost is set, it logs in to each host that a backup names.
-func (a *App) survey(ctx context.Context, given []term.Store, anyHost bool) []*undo.DirStatus {
+func (a *App) survey(ctx context.Context, given []term.Store, anyHost bool,
+	detail undo.Detail) []*undo.DirStatus {
 	// A directory on this machine has no session.
 	anyLocal := slices.ContainsFunc(given, func(s term.Store) bool { return s.Session == nil })
 	// If a repair has not recorded its other stores, look among those of the deployment. But a
@@ -53,7 +55,7 @@ func (a *App) survey(ctx context.Context, given []term.Store, anyHost bool) []*u
 		}
 		return anyLocal // a local path is asked only if a given directory is local, too
 	}
-	all := undo.Survey(ctx, a.AtAll(given), known, func(places []string) []rpc.Client {
+	all := undo.Survey(ctx, a.AtAll(given), known, detail, func(places []string) []rpc.Client {
 		places = slices.DeleteFunc(places, func(place string) bool { return !mayAsk(place) })
 		return a.AtAll(a.TryReach(places))
 	})
@@ -66,7 +68,7 @@ func (a *App) survey(ctx context.Context, given []term.Store, anyHost bool) []*u
 
 // State returns the state of the repair of the cluster to which the directories belong.
 func (a *App) State(ctx context.Context, given []term.Store) undo.State {
-	return undo.StateOf(a.Survey(ctx, given))
+	return undo.StateOf(a.Survey(ctx, given, undo.Brief))
 }
 
 // NextAfter returns the action with which status and undo end. It adds the deployment to the facts,

@@ -98,7 +98,7 @@ func verifyStore(j job, ctx context.Context, o VerifyArgs) (v verifyAnswer, err 
 
 // newestRewind returns the T of the newest rewind that is done.
 func newestRewind(fs fsys.FS, dir string) (mvcc.TS, error) {
-	backups, err := undo.Status(fs, dir)
+	backups, err := undo.Status(fs, dir, undo.Brief)
 	if err != nil {
 		return 0, err
 	}

@@ -8,9 +8,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
-	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 )
 
 const stateFormat = 1
@@ -117,7 +117,7 @@ func readState(fs fsys.FS, file string) (*savedState, error) {
 	if there, err := fsys.Exists(fs, file); err != nil || !there {
 		return nil, err
 	}
-	b, err := fsys.ReadJSONText(fs, file, agent.MaxPlanFile)
+	b, err := fsys.ReadJSONText(fs, file, journal.MaxPlanFile)
 	if err != nil {
 		return nil, err
 	}

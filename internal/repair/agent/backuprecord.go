@@ -25,9 +25,9 @@ type backupRecord struct {
 
 // decodeClusterPlan returns the plan, perhaps without its rows: see withRows. Older releases have
 // indented the record, but the hash of the plan is that of one line.
-func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
+func (r *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
 	var line bytes.Buffer
-	if err := json.Compact(&line, p.Cluster); err != nil {
+	if err := json.Compact(&line, r.Cluster); err != nil {
 		return nil, err
 	}
 	decoded, err := plan.DecodePlan(line.Bytes())
@@ -37,8 +37,8 @@ func (p *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
 	return decoded, err
 }
 
-// encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord as a
-// journal.Streamed: the JSON of the plan takes more memory than the plan.
+// encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord with
+// its short form. The record is streamed: the JSON of the plan takes more memory than the plan.
 func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 	r.RepairID, r.T, r.ToTime, r.Broken = sc.plan.PlanID, sc.plan.ToTS, sc.plan.ToTS.RFC3339(),
 		sc.brokenBefore
@@ -58,7 +58,7 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 	const planKey, linesKey = `"cluster_plan":`, `"regions":`
 	before, rest, _ := bytes.Cut(rest, []byte(planKey+"null"))
 	between, after, _ := bytes.Cut(rest, []byte(linesKey+"null"))
-	return journal.Streamed(func(file io.Writer) error {
+	entire := journal.Streamed(func(file io.Writer) error {
 		w := bufio.NewWriter(LimitPlanFile(file)) // Flush returns the error of any write
 		fmt.Fprintf(w, "%s%s", before, planKey)
 		planErr := open.WriteValue(w)
@@ -68,7 +68,8 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 		encryptedErr := writeEncrypted(w)
 		fmt.Fprint(w, "}")
 		return cmp.Or(planErr, linesErr, encryptedErr, w.Flush())
-	}), nil
+	})
+	return withShortPlan(entire, backupRecord{Record: *r, Preview: &preview}, open), nil
 }
 
 // writeLines writes a JSON list, one item at a time. The caller must flush w.

@@ -19,13 +19,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 )
 
-// MaxPlanFile is the size of the largest plan file, in bytes: about seven million regions without a
-// quorum. The tool neither reads nor writes a larger one.
-const MaxPlanFile = 16 << 30
-
-// LimitPlanFile returns a writer that fails instead of writing more than MaxPlanFile.
+// LimitPlanFile returns a writer that fails above journal.MaxPlanFile.
 func LimitPlanFile(w io.Writer) io.Writer {
-	return &limitedWriter{w: w, left: MaxPlanFile}
+	return &limitedWriter{w: w, left: journal.MaxPlanFile}
 }
 
 type limitedWriter struct {
@@ -36,7 +32,7 @@ type limitedWriter struct {
 func (l *limitedWriter) Write(b []byte) (int, error) {
 	if l.left -= int64(len(b)); l.left < 0 {
 		return 0, fmt.Errorf("the plan has more than %d GiB; to save the rows without a repair, "+
-			"use the command dump", MaxPlanFile>>30)
+			"use the command dump", journal.MaxPlanFile>>30)
 	}
 	return l.w.Write(b)
 }
@@ -84,7 +80,7 @@ func limitOfPlan(fs fsys.FS, path string, size int64) int64 {
 	if fsys.ReadFullAt(f, path, head, 0) != nil || string(head) != `{"` {
 		return ofOtherFile
 	}
-	return MaxPlanFile
+	return journal.MaxPlanFile
 }
 
 // decodePlan decodes a plan file, or the plan inside the plan.json of a backup.
@@ -141,6 +137,11 @@ func PlanOf(tx *journal.Tx) (*plan.Plan, error) {
 	if err := tx.Plan(&r); err != nil {
 		return nil, err
 	}
+	return r.clusterPlan(tx)
+}
+
+// clusterPlan is PlanOf for a record that was read from tx.
+func (r *backupRecord) clusterPlan(tx *journal.Tx) (*plan.Plan, error) {
 	if r.Cluster == nil {
 		return nil, errNoPlan
 	}

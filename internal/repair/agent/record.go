@@ -19,26 +19,34 @@ import (
 func ShortenRecord(tx *journal.Tx,
 	summarize func(*journal.Tx, *plan.Plan, *Result, []string) *loss.Summary) (record, result any,
 	_ error) {
-	var r struct {
-		backupRecord
-		Cluster *plan.Plan `json:"cluster_plan,omitempty"`
-	}
+	var r recordWithPlan
 	var res Result
 	if err := cmp.Or(tx.Plan(&r.backupRecord), tx.Result(&res)); err != nil {
 		return nil, nil, err
 	}
-	p, err := PlanOf(tx)
+	p, err := r.clusterPlan(tx)
 	if err != nil && !errors.Is(err, errNoPlan) {
 		return nil, nil, err
 	}
 	loss := summarize(tx, p, &res, r.Force)
-	if v := r.Preview; v != nil {
-		r.Preview = &Result{StoreID: v.StoreID, PDDirs: v.PDDirs, RepairDirs: v.RepairDirs}
-	}
+	r.Preview = shortenPreview(r.Preview)
 	if p != nil {
 		r.Cluster = shortenPlan(p, r.StoreID, loss)
 	}
-	return &r, shortenResult(&res, loss), nil
+	return withShortPlan(&r, r.backupRecord, r.Cluster), shortenResult(&res, loss).withShort(), nil
+}
+
+// recordWithPlan encodes like a backupRecord.
+type recordWithPlan struct {
+	backupRecord
+	Cluster *plan.Plan `json:"cluster_plan,omitempty"`
+}
+
+func shortenPreview(v *Result) *Result {
+	if v == nil {
+		return nil
+	}
+	return &Result{StoreID: v.StoreID, PDDirs: v.PDDirs, RepairDirs: v.RepairDirs}
 }
 
 // shortenPlan returns the facts of a plan that resume and later repairs of a store need. The result

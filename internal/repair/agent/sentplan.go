@@ -3,6 +3,7 @@ package agent
 import (
 	"encoding/json"
 
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
@@ -12,7 +13,7 @@ import (
 type PlanFile struct{ *plan.Plan }
 
 // maxQuotedPlan bounds the JSON of a PlanFile: quoting at most doubles the bytes of a plan.
-const maxQuotedPlan = 2 * MaxPlanFile
+const maxQuotedPlan = 2 * journal.MaxPlanFile
 
 // MarshalJSON implements json.Marshaler.
 func (f PlanFile) MarshalJSON() ([]byte, error) {

@@ -36,13 +36,15 @@ func (b *Repair) hasOpenSteps() bool {
 
 // chooseToDiscard describes l.tx. Only the later repairs tell whether TiKV has run since.
 func (l *directory) chooseToDiscard() (*Chosen, error) {
-	all, err := Status(l.fs, l.dir)
+	all, err := Status(l.fs, l.dir, Brief)
 	if err != nil {
 		return nil, err
 	}
 	_, b := findBackup([]*DirStatus{{Repairs: all}}, l.tx.J.PlanID)
 	if b == nil { // without the lock, another discard may be faster
 		b = &Repair{RepairID: l.tx.J.PlanID, PlanID: l.tx.J.PlanID, Unchanged: true}
+	} else {
+		l.addDetail(b)
 	}
 	b.Unchanged = b.Unchanged || b.Discarded && b.hasOpenSteps()
 	l.chosen = b

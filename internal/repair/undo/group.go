@@ -58,6 +58,7 @@ type choice struct {
 	// LeavePD is set if the operator has given directories of PD, so the caller handles them.
 	// Otherwise each store also handles the directories of PD that are on its own host.
 	LeavePD bool
+	Detail  Detail
 }
 
 // Chosen is the answer of askChoose.
@@ -77,11 +78,15 @@ type Chosen struct {
 // Locate implements rpc.Located.
 func (c *Chosen) Locate(h rpc.Host) { c.Backup.Locate(h) }
 
-// StatusAll returns the status of each directory. One that fails does not stop the others.
+// StatusAll returns the Brief status of each directory. One that fails does not stop the others.
 func StatusAll[S rpc.Client](ctx context.Context, dirs []S) []*DirStatus {
+	return askAll(ctx, dirs, Brief)
+}
+
+func askAll[S rpc.Client](ctx context.Context, dirs []S, detail Detail) []*DirStatus {
 	all := make([]*DirStatus, len(dirs))
 	_ = rpc.Each(ctx, dirs, rpc.InTurn, func(ctx context.Context, i int, d S) (err error) {
-		if all[i], err = askStatus.Of(ctx, d, rpc.Empty{}); err != nil {
+		if all[i], err = askStatus.Of(ctx, d, detail); err != nil {
 			all[i] = &DirStatus{Err: errs.InStore(d.Dir(), err)}
 		}
 		return nil
@@ -117,6 +122,9 @@ func UndoAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, erro
 	const discard = false
 	g := newGroup(dirs, o, discard)
 	defer g.close()
+	if o.Until != UndoCheck {
+		removeLeftovers(ctx, dirs)
+	}
 	if err := g.choose(ctx); err != nil {
 		return nil, err
 	}
@@ -253,7 +261,7 @@ func newGroup(dirs []rpc.Client, o Options, discard bool) *group {
 	g := &group{options: o, discard: discard, repairID: o.RepairID}
 	for _, d := range dirs {
 		g.dirs = append(g.dirs, &groupDir{Client: d,
-			request: choice{Discard: discard, RepairID: o.RepairID,
+			request: choice{Discard: discard, RepairID: o.RepairID, Detail: o.Detail,
 				Plan: agent.PlanFile{Plan: o.Plan}}})
 	}
 	if o.Plan != nil {

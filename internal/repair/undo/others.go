@@ -103,7 +103,7 @@ func (s *storeSearch) visit(ctx context.Context, store rpc.Client) error {
 	}
 	// Read the status before locking: this may be a given store under another name, whose lock this
 	// run holds already.
-	status, err := askStatus.Of(ctx, store, rpc.Empty{})
+	status, err := askStatus.Of(ctx, store, Brief)
 	if err != nil {
 		return err
 	}

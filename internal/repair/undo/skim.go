@@ -7,13 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"strconv"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
@@ -42,10 +41,10 @@ type jsonFile struct {
 }
 
 var (
-	planFile   = jsonFile{"plan", agent.MaxPlanFile, agent.MaxPlanFile}
+	planFile   = jsonFile{"plan", journal.MaxPlanFile, journal.MaxPlanFile}
 	resultFile = jsonFile{"result", commit.MaxResultFile, 32 << 20}
-	// A backup is read whatever its size is.
-	backupResult = jsonFile{"result", math.MaxInt64, math.MaxInt64}
+	// The result in a backup is smaller than its plan.
+	backupResult = jsonFile{"result", journal.MaxPlanFile, journal.MaxPlanFile}
 )
 
 // open opens a file of this kind. A plan in a pipe is kept in memory, because it is read again.

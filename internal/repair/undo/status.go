@@ -129,9 +129,12 @@ type anyRecord struct {
 // mark is the panic_mark_file there, ours or TiKV's; nil if there is none. newer is the id of a
 // later repair that is in place, or "".
 //
+// It reads only the short forms of the plan and the result: see addLists.
+//
 // It never fails. If a file of the backup is missing or unreadable, the fields from that file stay
 // empty.
 func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string) *Repair {
+	t = t.Short()
 	b := &Repair{
 		RepairID:   t.J.PlanID,
 		PlanID:     t.J.PlanID,
@@ -161,7 +164,6 @@ func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string)
 	if again, err := t.Again(); err == nil {
 		b.WrittenAgain = again
 	}
-	b.addOperations(&record)
 	var undoErr error
 	if t.InPlace() {
 		undoErr = t.CheckUndo()
@@ -218,9 +220,10 @@ func resultOf(t *journal.Tx) *agent.Result {
 // SetNext replaces the next step.
 func (b *Repair) SetNext(next hint.Message) { b.Advice, b.Next = next, next.String() }
 
-// planOf returns the plan for several stores that a repair belongs to; nil if there is none.
+// planOf returns the plan for several stores that a repair belongs to, perhaps in its short form;
+// nil if there is none.
 func planOf(t *journal.Tx) *plan.Plan {
-	if p, err := agent.PlanOf(t); err == nil {
+	if p, err := agent.PlanOf(t.Short()); err == nil {
 		return p
 	}
 	return nil
@@ -238,8 +241,25 @@ func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
 	return out
 }
 
-// addOperations fills b.Operations from the record of the repair.
-func (b *Repair) addOperations(p *anyRecord) {
+// Detail says how much a Repair tells.
+type Detail bool
+
+const (
+	// Brief leaves out what grows with the number of regions: Operations, and the lists in Result.
+	Brief Detail = false
+	// WithLists reads the entire plan and result.
+	WithLists Detail = true
+)
+
+// addLists fills b.Operations, and completes b.Result. Like describeBackup, it never fails.
+func (b *Repair) addLists(t *journal.Tx) {
+	if b.Result != nil {
+		b.Result = resultOf(t)
+	}
+	var p anyRecord
+	if t.Plan(&p) != nil {
+		p = anyRecord{}
+	}
 	const entireStore = 0 // in place of a region
 	add := func(region uint64, kind string) {
 		b.Operations = append(b.Operations, Operation{ID: len(b.Operations) + 1, Region: region,
@@ -299,7 +319,7 @@ func markText(fs fsys.FS, dir string) (string, error) {
 
 // Status lists the repairs of a data directory, the oldest first. It takes no locks, so that it
 // works while a repair runs.
-func Status(fs fsys.FS, dir string) ([]*Repair, error) {
+func Status(fs fsys.FS, dir string, detail Detail) ([]*Repair, error) {
 	txs, err := journal.List(fs, dir)
 	if err != nil {
 		return nil, err
@@ -312,6 +332,9 @@ func Status(fs fsys.FS, dir string) ([]*Repair, error) {
 	newer := ""
 	for i, t := range slices.Backward(txs) {
 		out[i] = describeBackup(fs, t, f, newer)
+		if detail == WithLists {
+			out[i].addLists(t)
+		}
 		if newer == "" && t.InPlace() {
 			newer = t.J.PlanID
 		}

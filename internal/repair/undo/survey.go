@@ -20,10 +20,10 @@ import (
 //
 // The backups usually record where the other stores are. If they do not, Survey tries the places in
 // known. reach connects to places, each DIR or HOST:DIR.
-func Survey(ctx context.Context, dirs []rpc.Client, known []string,
+func Survey(ctx context.Context, dirs []rpc.Client, known []string, detail Detail,
 	reach func(places []string) []rpc.Client) []*DirStatus {
-	statuses := StatusAll(ctx, dirs)
-	for _, s := range StatusAll(ctx, reach(placesToSurvey(statuses, known))) {
+	statuses := askAll(ctx, dirs, detail)
+	for _, s := range askAll(ctx, reach(placesToSurvey(statuses, known)), detail) {
 		s.addedBySurvey = true
 		if s.Err == nil && s.Empty {
 			s.Err = errors.New("there is no store")

@@ -41,6 +41,8 @@ type Options struct {
 	Force map[string]bool
 	// ControlFS has the deleted-rows files that an undo makes void; may be nil.
 	ControlFS fsys.FS
+	// Detail applies to the results.
+	Detail Detail
 	// Until is the last step of an undo; empty: all steps.
 	Until UndoStep
 	// Memory is the most that may be used to compare the undone store with its state before the
@@ -120,13 +122,13 @@ const writingBegun, writingNotBegun = true, false
 // askStatus lists the repairs of a directory. It takes no lock.
 var askStatus = rpc.New("backups/status", (*directory).status).Checked(rpc.NotNil)
 
-func (l *directory) status(context.Context, rpc.Empty) (s *DirStatus, err error) {
+func (l *directory) status(_ context.Context, detail Detail) (s *DirStatus, err error) {
 	_, statErr := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
 	s = &DirStatus{PD: pd.Is(l.fs, l.dir), Busy: isBusy(l.fs, l.dir), Empty: statErr != nil}
 	there, err := fsys.Exists(l.fs, l.dir)
 	s.Absent = err == nil && !there
 	s.Closed = readClosed(l.fs, l.dir)
-	s.Repairs, err = Status(l.fs, l.dir)
+	s.Repairs, err = Status(l.fs, l.dir, detail)
 	for _, b := range s.Repairs {
 		s.Journals = append(s.Journals, b.journal)
 	}
@@ -206,6 +208,7 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	}
 	c := &Chosen{Backup: describeBackup(l.fs, t, f, ""),
 		Before: map[uint64]replicastate.Fingerprint{}}
+	l.addDetail(c.Backup)
 	// Nothing is left to do if the repair is undone, and its fence is gone.
 	c.Backup.Unchanged = t.J.State == journal.Undone && (f == nil || f.PlanID != t.J.PlanID)
 	// The caller needs these facts to find and check the other stores of the repair.
@@ -218,6 +221,13 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 		c.ClusterID, c.Places, c.SameHost = p.ClusterID, recordedStores(t), t.OnSameHost()
 	}
 	return c, t.MayUndo()
+}
+
+// addDetail completes b, the description of l.tx, as the caller has requested.
+func (l *directory) addDetail(b *Repair) {
+	if l.request.Detail == WithLists {
+		b.addLists(l.tx)
+	}
 }
 
 // withoutBackup returns the answer "nothing to do" if the directory has no backup of the repair. It
@@ -271,9 +281,8 @@ func (l *directory) undo(context.Context, rpc.Empty) (rpc.Empty, error) {
 
 func (l *directory) restoreFiles() error {
 	// A repair that was killed leaves its temporary files.
-	tempDir := l.fs.PathJoin(l.dir, scan.SpillDirName)
-	if err := l.fs.RemoveAll(tempDir); err != nil {
-		return errs.IO("remove", tempDir, err)
+	if err := l.fs.RemoveAll(l.spillDir()); err != nil {
+		return errs.IO("remove", l.spillDir(), err)
 	}
 	return l.tx.Restore(func() error {
 		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil {
@@ -300,12 +309,13 @@ func (l *directory) release(_ context.Context, stayFenced bool) (*Repair, error)
 			return nil, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
 		}
 	}
-	all, err := Status(l.fs, l.dir)
+	all, err := Status(l.fs, l.dir, Brief)
 	if err != nil {
 		return nil, commit.Stopped(l.fs, l.dir, "undo", writingBegun, err)
 	}
 	own := all[slices.IndexFunc(all, func(b *Repair) bool { return b.RepairID == l.tx.J.PlanID })]
 	own.Notes = l.notes
+	l.addDetail(own)
 	// Name the repair that the next undo would take back.
 	for _, b := range all {
 		if b.CanUndo {
@@ -378,7 +388,7 @@ func (l *directory) verifyUntouched(p *plan.Plan) error {
 // anything.
 func verifyUndone(fs fsys.FS, l *engine.Layout, t *journal.Tx, o Options) error {
 	var p commit.Record
-	if err := t.Plan(&p); err != nil {
+	if err := t.Short().Plan(&p); err != nil {
 		return err
 	}
 	differs := &errs.Error{Class: errs.ErrPartial, Op: "undo", Path: l.Dir,
