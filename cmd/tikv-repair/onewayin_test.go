@@ -128,3 +128,15 @@ func TestStoreOfAnotherClusterIsSetAside(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+func TestTiupSetsAStoreOfAnotherClusterAside(t *testing.T) {
+	p := newProd(t, "")
+	p.down = nil
+	p.empty("/store4")
+	must(vfs.Clone(fixtures.Mem(t, "single-levels"), p.far, "/data", "/store4"))
+	screen, _ := p.want(1, "check --quick", "h3:5 has a store of cluster")
+	if got := lastCommand(t, screen); got != "check --tiup prod --without h3:5 --quick" {
+		t.Error(got)
+	}
+	p.want(0, "check --without h3:5 --quick")
+}

@@ -59,10 +59,10 @@ func (c *recommender) nextWithoutOtherStores() NextAction {
 		conditions = joinAdvice(conditions, hint.Words(fmt.Sprintf("%s has a store of cluster %d, "+
 			"but PD and the other stores have cluster %d", name, s.ClusterID, c.clusterOfPD())))
 	}
-	again := c.command("check", c.withoutFlag(names), nil)
-	if !c.hasDeployment() {
-		again = c.command("check", nil, slices.DeleteFunc(slices.Clone(c.GivenDirs),
-			func(dir string) bool { return slices.Contains(names, dir) }))
+	again := c.command("check", nil, slices.DeleteFunc(slices.Clone(c.GivenDirs),
+		func(dir string) bool { return slices.Contains(names, dir) }))
+	if c.hasDeployment() {
+		again = c.command("check", c.withoutFlag(names), slices.Concat(c.Nodes.PDs, c.Nodes.Stores))
 	}
 	return do(Other, "otherwise keep that store stopped, and check the cluster without it", again).
 		given(conditions, hint.Words("if a wrong disk is mounted there, mount the right one")).
