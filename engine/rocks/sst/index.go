@@ -223,7 +223,7 @@ func (r *Reader) indexBlock(h handle, form indexForm) ([]indexEntry, error) {
 	return es, nil
 }
 
-func (r *Reader) corruptError(off uint64, format string, args ...any) error {
+func (r *Reader) corruptError(off uint64, format string, args ...any) *errs.Error {
 	e := errs.Undecodablef(r.path, int64(off), format, args...)
 	e.CF = r.o.CF
 	return e

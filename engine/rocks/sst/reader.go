@@ -108,6 +108,7 @@ func Open(fs fsys.FS, path string, o ReaderOptions) (*Reader, error) {
 		r.Close()
 		err := r.corruptError(0, "its unique id is not that in the MANIFEST: it is another file, "+
 			"perhaps of another store")
+		err.Undecodable = false // the operator can use this reason
 		if o.Skip == nil {
 			return nil, err
 		}

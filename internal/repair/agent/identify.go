@@ -90,7 +90,7 @@ func identifyByRegions(s *scan.Store) ([]uint64, error) {
 // fit.
 func LostIdentity(dir string, possible []uint64) error {
 	p := &problem.LostIdentity{Dir: dir, Candidates: possible}
-	return &errs.Error{Class: errs.ErrCorrupt, Op: "read store identity", Path: dir,
+	return &errs.Error{Class: errs.ErrMendable, Op: "read store identity", Path: dir,
 		Reason: problem.What(p), Advice: problem.Advice(p)}
 }
 
