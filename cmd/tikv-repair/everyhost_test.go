@@ -63,6 +63,7 @@ func TestEveryDirectoryOnHosts(t *testing.T) {
 		"12 release --plan /plan" + both,
 		"0 recover --json" + lost + pd + both,
 		"0 status" + both,
+		"12 deleted-rows" + both, // that was no rewind; see TestLaterFileOnHosts
 		"0 undo" + both,
 		"0 discard" + both,
 		"* resume -n --pd-url " + playPD(t).URL + both + " h3:/nowhere", // see TestResumeOnHosts

@@ -19,7 +19,7 @@ func lastCommand(t *testing.T, screen string) string {
 	if m == nil {
 		t.Fatalf("check does not end with a command:\n%s", screen)
 	}
-	return m[1]
+	return strings.TrimSpace(m[1])
 }
 
 // The last command of check repairs the cluster, and then check sends the operator to resume.
@@ -118,7 +118,7 @@ func TestTiupCheckWithoutPD(t *testing.T) {
 // A reused disk still has the store of an earlier cluster.
 func TestStoreOfAnotherClusterIsSetAside(t *testing.T) {
 	t.Parallel()
-	w := withPDs{t, fixtures.Mem(t, "v65-multi3", fixtures.WithPD())}
+	w := withPDs{t, fixtures.Mem(t, "v857-power3", fixtures.WithPD())}
 	if _, err := vfs.Clone(fixtures.Mem(t, "single-levels"), w.mem, "/data", "/old"); err != nil {
 		t.Fatal(err)
 	}

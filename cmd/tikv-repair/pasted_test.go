@@ -142,7 +142,7 @@ func TestLongCheckPrintsItsCommandFirst(t *testing.T) {
 	const command = "tikv-repair recover --failed-stores 4,5 --to-ts consistent --pd /pd /store0\n"
 	if out, said := run("check /pd /store0"); !strings.Contains(said, "does its own checks") ||
 		!strings.Contains(said, command) || !strings.Contains(out, command) ||
-		!strings.Contains(said, "consistent --quick --pd") || strings.Contains(out, "--quick") {
+		!strings.Contains(said, "or with --quick") || strings.Contains(out, "--quick") {
 		t.Errorf("after a lost majority:\n%s%s", said, out)
 	}
 	if _, said := run("check /pd" + threeStores); strings.Contains(said, "recover") {

@@ -354,7 +354,7 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 	}{
 		{fixture: "single-default", flags: " --deleted-rows none", want: "not saved: the command"},
 		{fixture: "single-encrypted", want: "undo files, because the stores are encrypted"},
-		{fixture: "single-default", rows: deletedrows.MaxListed, want: "changes of about 100,"},
+		{fixture: "single-default", rows: deletedrows.MaxListed, want: "more than 100,000 records"},
 	} {
 		s, reset := smallRewind(t, c.fixture)
 		if fixtures.IsEncrypted(c.fixture) {

@@ -44,6 +44,7 @@ scan --cf raft /data
 dump --at 2027-01-15T00:00:00Z /data
 +reset --yes --safe-point 1 --force=most-rows-lost --force=raw-data --to-ts T2 /data
 verify --to-ts T2 /data
+deleted-rows -o /rows.jsonl /data
 status /data
 undo --yes /data
 +set-peers --yes --regions 2 --peer 3@1 --peer 9001@9 --force=multi-store /data

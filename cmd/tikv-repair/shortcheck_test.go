@@ -131,7 +131,7 @@ func TestCheckFitsASmallTerminal(t *testing.T) {
 				}
 				flat := strings.Join(strings.Fields(out), " ")
 				contains(t, flat, append(words, cause, "ONLY if they are permanently lost")...)
-				if strings.Count(flat, "Data loss") != 1 ||
+				if strings.Count(flat, "Data loss of") != 1 ||
 					strings.Count(flat, " commits with ") > 1 {
 					t.Error("the loss is not printed once")
 				}

@@ -91,7 +91,7 @@ var lossStatement = regexp.MustCompile(`(?s)Data loss.*?\nTransactions: [^\n]*`)
 func (s carried) sameLoss(local, planned string) {
 	s.Helper()
 	// plan calls the same figures estimates, and saves no rows. Only it gets --force.
-	differences := regexp.MustCompile(`about |The deleted rows .*|accepted .*`)
+	differences := regexp.MustCompile(`about |The deleted rows .*|To save them .*|accepted .*`)
 	words := func(screen string) []string {
 		return strings.Fields(differences.ReplaceAllString(lossStatement.FindString(screen), ""))
 	}

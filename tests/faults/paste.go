@@ -311,7 +311,6 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 // notePasted tells the judge what a command that has worked was given.
 func (p *person) notePasted(args []string, end screen, statement func() string) {
 	p.repairs = append(p.repairs, doneRepair{end: end, readAll: true, statement: statement})
-	p.saveLater(end)
 	for _, i := range slices.Clone(p.given) {
 		isGivenUp := !slices.Contains(args, p.life.dirs[i])
 		if p.withTiup {
@@ -325,6 +324,7 @@ func (p *person) notePasted(args []string, end screen, statement func() string) 
 			p.giveUp(i)
 		}
 	}
+	p.saveLater(end)
 	if slices.Contains(args, "--raft-lost") {
 		p.moreArgs = []string{"--raft-lost"}
 	}

@@ -151,7 +151,8 @@ func TestRefusalHasAllFlags(t *testing.T) {
 func TestRewoundCountsOnlyUsersRows(t *testing.T) {
 	l := &repair.Loss{Newest: at + second, Logical: repair.Counts{Versions: 15, Rows: 9,
 		Tables: []*rewrite.TableLoss{{Name: "meta", Owner: loss.Schema, Versions: 9, Rows: 3},
-			{Name: "bank.notes", ID: 112, Owner: loss.User, Versions: 6, Rows: 6, IndexEntries: 2}}}}
+			{Name: "bank.notes", ID: 112, Owner: loss.User, Versions: 6, Rows: 6,
+				IndexEntries: 2}}}}
 	has(t, describeRewound(&plan.Plan{ToTS: at}, l), "4 rows of your tables")
 	tables := RewoundTables(&l.Logical)
 	if tables[0].Name != "bank.notes" || tables[1].Name != loss.SchemaName {

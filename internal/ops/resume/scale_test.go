@@ -284,7 +284,9 @@ func TestManyRegions(t *testing.T) {
 				c.mu.Lock()
 				defer c.mu.Unlock()
 				c.started = c.started || strings.Contains(format, "Start TiKV now")
-				if strings.HasPrefix(format, "warning") {
+				// This run has no stores that it could check.
+				if strings.HasPrefix(format, "warning") &&
+					!strings.Contains(format, "NOT checked") {
 					t.Errorf(format, args...)
 				}
 			}})

@@ -19,7 +19,7 @@ import (
 const UndoneSuffix = ".undone"
 
 // undoneLine ends such a file. It is no JSON, so that each reader refuses the file.
-const undoneLine = "UNDONE: tikv-repair undo has restored these rows. Do not enter them.\n"
+const undoneLine = "UNDONE: the command undo has restored these rows. Do not enter them.\n"
 
 // Void renames and marks the file of a rewind to t. It returns false if path is no such file: a
 // host may have sent any path.

@@ -84,6 +84,9 @@ func TestStatusNext(t *testing.T) {
 			}
 			write("/data/tikv-repair/p/journal.json", string(text))
 		}
+		if c.j.Unfenced {
+			write("/data/member/wal/0.wal", "")
+		}
 		if c.mark != none {
 			write("/data/"+engine.PanicMark, strings.TrimPrefix(c.mark, foreign))
 		}
