@@ -32,11 +32,10 @@ type Selection struct {
 	SkipDamage bool
 }
 
-// Row is a key with all its records.
+// Row is a key with its locks. Cursor.Versions reads its versions.
 type Row struct {
-	Key      []byte   // the database key without a timestamp
-	Versions []Record // the newest first
-	Locks    []Record // at most one, except with LogOverlay.History
+	Key   []byte   // the database key without a timestamp
+	Locks []Record // at most one, except with LogOverlay.History
 }
 
 // Record is a write record, a lock record, or a raw pair.
@@ -69,8 +68,9 @@ func (x *Row) AppendKey(dst []byte, r Record) []byte {
 	return dst
 }
 
-// Cursor reads a store key by key, forward only, whatever its regions are. It reads long values
-// only on demand, and allocates nothing for a key once its buffers fit. It is for one goroutine.
+// Cursor reads a store key by key, forward only, whatever its regions are. It reads versions
+// and long values only on demand, so its memory does not grow with the versions of a row. It is for
+// one goroutine.
 type Cursor struct {
 	// Row is the current row. It is valid until the next move.
 	Row
@@ -78,7 +78,7 @@ type Cursor struct {
 	s   *Store
 	ctx context.Context
 	in  Selection
-	// versions and locks are the positions in the two column families, after the current row.
+	// versions and locks are the positions in the two column families.
 	versions, locks cfCursor
 	// begun is set by the first Seek, which opens the streams.
 	begun bool
@@ -86,7 +86,7 @@ type Cursor struct {
 	moves int
 	// err is the first error that noteError has kept. It ends the rows.
 	err error
-	// data holds the stored values of the current row. Each move overwrites it.
+	// data holds the locks of the current row. Each move overwrites it.
 	data []byte
 
 	// values reads the default column family. findValue opens it on first use.
@@ -110,6 +110,9 @@ type cfCursor struct {
 	// and row is key without its timestamp. logged tells that the record is log[0].
 	key, row []byte
 	logged   bool
+	// taken tells that nextRecord has returned the record at key. The cursor stays on it until the
+	// next call, so that its value needs no copy.
+	taken bool
 }
 
 // NewCursor returns a cursor in front of the first row. The caller must close it.
@@ -131,6 +134,7 @@ func (s *Store) NewCursor(ctx context.Context, in Selection) *Cursor {
 
 // Seek skips the records below a database key. It never goes back.
 func (c *Cursor) Seek(key []byte) {
+	c.skipVersions()
 	stored := MaxKey(key, c.in.Lower)
 	for _, f := range [...]*cfCursor{&c.versions, &c.locks} {
 		if !c.begun && f.cf != "" && bytes.Compare(stored, c.in.Upper) < 0 {
@@ -151,6 +155,7 @@ func (c *Cursor) Seek(key []byte) {
 
 // Jump is Seek in both directions.
 func (c *Cursor) Jump(key []byte) {
+	c.Key = c.Key[:0] // leaves no versions to skip
 	for _, f := range [...]*cfCursor{&c.versions, &c.locks} {
 		f.log = c.in.Log.sortedChanges(f.cf)
 		if f.stream != nil {
@@ -172,18 +177,32 @@ func (c *Cursor) Next() bool {
 func (c *Cursor) skipValues() {
 	f := &c.versions
 	// A key with a timestamp is a long value. IsStrayRaw accepts the other keys.
-	for f.row != nil && !RawNone.IsStrayRaw(f.row) {
-		c.countMove()
-		if c.err != nil {
-			return
-		}
-		if f.logged {
-			f.log = f.log[1:]
-		} else {
-			f.stream.Next()
-		}
-		c.findNextRecord(f)
+	for c.err == nil && f.row != nil && !RawNone.IsStrayRaw(f.row) {
+		c.step(f)
 	}
+}
+
+// skipVersions moves past the remaining versions of the current row.
+func (c *Cursor) skipVersions() {
+	for c.isInRow(&c.versions) {
+		c.step(&c.versions)
+	}
+}
+
+// isInRow tells whether f is on a record of the current row.
+func (c *Cursor) isInRow(f *cfCursor) bool {
+	return c.err == nil && f.row != nil && bytes.Equal(f.row, c.Key)
+}
+
+// step moves f past one record.
+func (c *Cursor) step(f *cfCursor) {
+	c.countMove()
+	if f.logged {
+		f.log = f.log[1:]
+	} else {
+		f.stream.Next()
+	}
+	c.findNextRecord(f)
 }
 
 // countMove counts a move. Every 1024 moves, it looks for an interruption, and notes it in c.err.
@@ -209,6 +228,7 @@ func (c *Cursor) Rows(lower, upper []byte) iter.Seq[*Row] {
 // nextBelow moves to the next row if its key is below upper. Otherwise, and after an error, it
 // returns false.
 func (c *Cursor) nextBelow(upper []byte) bool {
+	c.skipVersions()
 	if c.in.OnlyStray {
 		c.skipValues()
 	}
@@ -224,16 +244,18 @@ func (c *Cursor) nextBelow(upper []byte) bool {
 	if key == nil || bytes.Compare(key, upper) >= 0 {
 		return false
 	}
-	c.Key, c.data = append(c.Key[:0], key...), c.data[:0]
-	c.Versions = c.appendRowRecords(&c.versions, c.Versions[:0])
-	c.Locks = c.appendRowRecords(&c.locks, c.Locks[:0])
+	c.Key, c.Locks, c.data = append(c.Key[:0], key...), c.Locks[:0], c.data[:0]
+	for r, ok := c.nextRecord(&c.locks); ok; r, ok = c.nextRecord(&c.locks) {
+		r.Value = c.copyToBuffer(r.Value)
+		c.Locks = append(c.Locks, r)
+	}
 	return c.err == nil
 }
 
 // findNextRecord sets f.key, f.row and f.logged after a move. A change in the log replaces or
 // deletes the stored record with the same key, except with LogOverlay.History.
 func (c *Cursor) findNextRecord(f *cfCursor) {
-	f.logged = false
+	f.logged, f.taken = false, false
 	for {
 		f.key = nil
 		if f.stream != nil && f.stream.Valid() {
@@ -273,31 +295,47 @@ func (c *Cursor) findNextRecord(f *cfCursor) {
 	}
 }
 
-// appendRowRecords appends the records that f has of the current row, and moves f past them.
-func (c *Cursor) appendRowRecords(f *cfCursor, out []Record) []Record {
-	for ; f.row != nil && bytes.Equal(f.row, c.Key); c.findNextRecord(f) {
+// Versions yields the versions of the current row, the newest first, and only once. Each is valid
+// until the next one. An error ends them early: see Err.
+func (c *Cursor) Versions(yield func(Record) bool) {
+	for {
+		r, ok := c.nextRecord(&c.versions)
+		if !ok || !yield(r) {
+			return
+		}
+	}
+}
+
+// nextRecord returns the next record that f has of the current row.
+func (c *Cursor) nextRecord(f *cfCursor) (Record, bool) {
+	if f.taken {
+		c.step(f)
+	}
+	for ; c.isInRow(f); c.step(f) {
 		r := Record{Stamped: len(f.key) > len(f.row), Logged: f.logged}
 		if r.Stamped {
 			r.TS = mvcc.KeyTS(f.key)
 		}
-		if f.logged {
-			r.Value, f.log = f.log[0].value, f.log[1:]
-			out = append(out, r)
-			continue
+		var err error
+		switch {
+		case f.logged:
+			r.Value = f.log[0].value
+		case f.stream.Kind() == ikey.KindBlobIndex && f.cf == CFDefault:
+			r.blob = f.stream.Value()
+		default:
+			r.Value, err = c.s.Value(f.cf, f.stream.Kind(), f.key, f.stream.Value())
 		}
-		if kind := f.stream.Kind(); kind == ikey.KindBlobIndex && f.cf == CFDefault {
-			r.blob = c.copyToBuffer(f.stream.Value())
-			out = append(out, r)
-		} else if value, err := c.s.Value(f.cf, kind, f.key, f.stream.Value()); err != nil {
-			c.noteError(err)
-		} else {
-			r.Value = c.copyToBuffer(value)
-			out = append(out, r)
+		if err == nil {
+			f.taken = true
+			return r, true
 		}
-		f.stream.Next()
+		c.noteError(err)
 	}
-	return out
+	return Record{}, false
 }
+
+// Err returns the error that has ended the rows, or the versions of the current row.
+func (c *Cursor) Err() error { return c.err }
 
 // copyToBuffer returns a copy that is valid until the next move. It is never nil.
 func (c *Cursor) copyToBuffer(b []byte) []byte {

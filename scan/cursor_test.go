@@ -68,7 +68,10 @@ func TestCursorYieldsEachRecordOnce(t *testing.T) {
 				t.Fatalf("%s: key %x after %x", name, c.Key, last)
 			}
 			last = bytes.Clone(c.Key)
-			for _, v := range c.Versions {
+			var starts []mvcc.TS
+			for v := range c.Versions {
+				w, _ := mvcc.PeekWrite(v.Value)
+				starts = append(starts, w.StartTS)
 				value, err := c.RawValue(v)
 				if err != nil {
 					t.Fatal(err)
@@ -79,7 +82,7 @@ func TestCursorYieldsEachRecordOnce(t *testing.T) {
 				locks = append(locks, fmt.Sprintf("%x=%x", c.Key, l))
 			}
 			if raw == RawNone {
-				long += checkValues(t, c)
+				long += checkValues(t, c, starts)
 			}
 		}
 		if err := c.Close(); err != nil {
@@ -95,17 +98,16 @@ func TestCursorYieldsEachRecordOnce(t *testing.T) {
 }
 
 // checkValues looks up the values of a row against the order of their keys, and counts them.
-func checkValues(t *testing.T, c *Cursor) (n int) {
+func checkValues(t *testing.T, c *Cursor, starts []mvcc.TS) (n int) {
 	t.Helper()
-	for _, v := range slices.Backward(c.Versions) {
-		w, _ := mvcc.PeekWrite(v.Value)
-		key := mvcc.AppendTS(bytes.Clone(c.Key), w.StartTS)
+	for _, start := range slices.Backward(starts) {
+		key := mvcc.AppendTS(bytes.Clone(c.Key), start)
 		want, kind, stored, err := c.s.DB.CF(CFDefault).Get(key)
 		if stored {
 			want, err = c.s.Value(CFDefault, kind, key, want)
 			n++
 		}
-		got, found, bad := c.Value(w.StartTS)
+		got, found, bad := c.Value(start)
 		if err != nil || bad != nil || found != stored || !bytes.Equal(got, want) {
 			t.Fatalf("value %x: found %t, stored %t, errors %v, %v", key, found, stored, bad, err)
 		}
@@ -153,7 +155,11 @@ func TestCursorAllocatesNothingForAKey(t *testing.T) {
 	if n := testing.AllocsPerRun(1, func() { // the first of its two runs fills the buffers
 		for range 1400 {
 			c.Next()
-			if _, found, _ := c.Value(7); !found || len(c.Versions)+len(c.Locks) != 2 {
+			records := len(c.Locks)
+			for range c.Versions {
+				records++
+			}
+			if _, found, _ := c.Value(7); !found || records != 2 {
 				t.Fatalf("row %x is incomplete", c.Key)
 			}
 		}

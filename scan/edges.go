@@ -61,7 +61,7 @@ func (f *edgeFinder) findFrom(key []byte) bool {
 	}
 	f.c.Jump(key)
 	for f.c.nextBelow(f.upper) {
-		ts, counts := f.evaluateRow(&f.c.Row)
+		ts, counts := f.evaluateRow()
 		if !counts {
 			continue
 		}
@@ -97,13 +97,13 @@ func (f *edgeFinder) findLast() {
 	}
 }
 
-// evaluateRow tells whether a row counts. It does if a reader at f.At sees it. With f.Deleted, it
-// also counts if a committed lock or a version after f.DeletedAfter has deleted it. The timestamp
-// is the commit_ts of the deciding version, or the start_ts of the deciding lock.
-func (f *edgeFinder) evaluateRow(x *Row) (mvcc.TS, bool) {
+// evaluateRow tells whether the current row counts. It does if a reader at f.At sees it. With
+// f.Deleted, it also counts if a committed lock or a version after f.DeletedAfter has deleted it.
+// The timestamp is the commit_ts of the deciding version, or the start_ts of the deciding lock.
+func (f *edgeFinder) evaluateRow() (mvcc.TS, bool) {
 	// A committed lock of a Put or Delete is newer than all versions, so it decides. At MaxTS, each
 	// lock counts as committed.
-	if raw := x.Lock(); raw != nil {
+	if raw := f.c.Lock(); raw != nil {
 		locks, _, err := mvcc.ParseLocks(raw)
 		f.undecodable = f.undecodable || err != nil
 		for _, l := range locks {
@@ -115,14 +115,9 @@ func (f *edgeFinder) evaluateRow(x *Row) (mvcc.TS, bool) {
 			}
 		}
 	}
-	versions := x.Versions
 	w, commit, visible, err := mvcc.Visible(f.At, func() (mvcc.TS, []byte, bool) {
-		if len(versions) == 0 {
-			return 0, nil, false
-		}
-		v := versions[0]
-		versions = versions[1:]
-		return v.TS, v.Value, true
+		v, ok := f.c.nextRecord(&f.c.versions)
+		return v.TS, v.Value, ok
 	})
 	f.undecodable = f.undecodable || err != nil
 	// w.Type is 0 if the row has no Put or Delete up to f.At.

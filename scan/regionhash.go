@@ -184,10 +184,11 @@ func (h *hasher) addStrayPairs(ctx context.Context, s *Store, lower, upper []byt
 	pairs := s.NewCursor(ctx, Selection{Lower: lower, Upper: upper, Raw: RawV1, OnlyStray: true})
 	for pairs.Next() {
 		sum := h.sumFor(pairs.Key)
-		if sum == nil {
+		pair, ok := pairs.nextRecord(&pairs.versions)
+		if sum == nil || !ok {
 			continue
 		}
-		value, err := pairs.RawValue(pairs.Versions[0])
+		value, err := pairs.RawValue(pair)
 		if err != nil {
 			return errors.Join(err, pairs.Close())
 		}

@@ -73,13 +73,18 @@ func harm(t *testing.T, mem *vfs.MemFS, dir string, n int, do fault) (region uin
 		c := s.NewCursor(t.Context(), scan.Selection{Lower: []byte("z"), Upper: []byte("{")})
 		var key, value []byte
 		for key == nil && c.Next() {
+			var versions []scan.Record
+			for v := range c.Versions {
+				v.Value = bytes.Clone(v.Value)
+				versions = append(versions, v)
+			}
 			if user, _ := mvcc.UserKey(c.Key); mvcc.DescribeUserKey(user).TableID != oddTable ||
-				len(c.Versions) != 1 || c.Lock() != nil {
+				len(versions) != 1 || c.Lock() != nil {
 				continue
 			}
-			if w, _ := mvcc.ParseWrite(c.Versions[0].Value); w.HasShortValue {
+			if w, _ := mvcc.ParseWrite(versions[0].Value); w.HasShortValue {
 				if n--; n < 0 {
-					key, value = c.AppendKey(nil, c.Versions[0]), bytes.Clone(c.Versions[0].Value)
+					key, value = c.AppendKey(nil, versions[0]), versions[0].Value
 				}
 			}
 		}

@@ -11,7 +11,7 @@ import (
 
 // itemOf makes a key from its versions, newest first, as "100=new 90=old". 0 is a raw pair. A value
 // in upper case is a long one, "?" a long one that is missing, and "-" a deletion. With "'" behind
-// it, the record has a wrong start_ts. "lock=new" is a lock.
+// it, the record has a wrong start_ts. "~" is a record of the type Lock. "lock=new" is a lock.
 func itemOf(text string) *keyRecords {
 	k := &keyRecords{}
 	for word := range strings.FieldsSeq(text) {
@@ -20,7 +20,8 @@ func itemOf(text string) *keyRecords {
 			w, _ := mvcc.ParseWrite(put.data)
 			lock := mvcc.Lock{Type: mvcc.LockPut, Primary: []byte("k"), StartTS: w.StartTS,
 				HasShortValue: w.HasShortValue, ShortValue: w.ShortValue}
-			k.lock, k.values = records.Lock(lock), append(k.values, put.values...)
+			k.lock = records.Lock(lock)
+			k.copyValue(put, w.StartTS)
 			continue
 		}
 		var v version
@@ -33,9 +34,11 @@ func itemOf(text string) *keyRecords {
 		switch {
 		case form == "-":
 			w.Type = mvcc.WriteDelete
+		case form == "~":
+			w.Type = mvcc.WriteLock
 		case form == "?":
 		case form == strings.ToUpper(form):
-			k.values = append(k.values, value{w.StartTS, hash{form[0]}})
+			k.setValue(value{w.StartTS, hash{form[0]}})
 		default:
 			w.HasShortValue, w.ShortValue = true, []byte(form)
 		}

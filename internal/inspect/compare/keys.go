@@ -4,16 +4,19 @@ import (
 	"bytes"
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// keyRecords has all records of one user key in one replica. Of long values it has only the hash.
-// load fills it beside the data, and keyReader.next on the control host.
+// keyRecords has the records of one user key in one replica. Of long values it has only the hash.
+// load fills it beside the data, and keyReader.next on the control host. A long key comes in
+// pieces, of which each has the lock and some versions: see longkey.go.
 type keyRecords struct {
 	versions []version // newest first
 	// data has the write records of the versions, one after the other.
@@ -21,8 +24,10 @@ type keyRecords struct {
 	// lock is the record of the lock column family; empty if there is none.
 	lock []byte
 	// values are the long values that the versions and the lock point to. A missing one is not
-	// listed.
+	// listed. setValue keeps them sorted, the highest start_ts first.
 	values []value
+	// more tells that another piece of the key follows.
+	more bool
 	// later and cutAt are set only in a result of the method until. later is the commit timestamp
 	// of the oldest Put or Delete that it has left out; 0: none.
 	later mvcc.TS
@@ -46,10 +51,15 @@ type value struct {
 // hash is that of a value. A value that cannot be read has the zero hash.
 type hash [16]byte
 
-// load takes the current row of a cursor. Raw pairs that have expired by now, in seconds since
-// 1970, count as deleted. It continues after an error, and returns the first one.
+// reset removes the versions and the values, and keeps their memory.
+func (k *keyRecords) reset() {
+	k.versions, k.data, k.values, k.more = k.versions[:0], k.data[:0], k.values[:0], false
+}
+
+// load takes the next piece of the current row of a cursor. Raw pairs that have expired by now, in
+// seconds since 1970, count as deleted. It continues after an error, and returns the first one.
 func (k *keyRecords) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err error) {
-	k.versions, k.data, k.values = k.versions[:0], k.data[:0], k.values[:0]
+	k.reset()
 	if k.lock = append(k.lock[:0], c.Lock()...); len(k.lock) > 0 {
 		locks, _, _ := mvcc.ParseLocks(k.lock) // if it does not decode, its bytes are compared
 		for _, l := range locks {
@@ -58,7 +68,7 @@ func (k *keyRecords) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err err
 			}
 		}
 	}
-	for _, v := range c.Versions {
+	for v := range c.Versions {
 		if raw != scan.RawNone {
 			err = cmp.Or(err, k.addPair(c, v, raw, now))
 		} else {
@@ -68,8 +78,11 @@ func (k *keyRecords) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err err
 			}
 		}
 		k.versions = append(k.versions, version{v.TS, len(k.data)})
+		if k.more = v.Stamped && len(k.versions) >= limits.Of(versionsAtOnce); k.more {
+			break
+		}
 	}
-	return err
+	return cmp.Or(err, c.Err())
 }
 
 // addValue adds the hash of a long value, unless the value is missing.
@@ -77,9 +90,9 @@ func (k *keyRecords) addValue(c *scan.Cursor, start mvcc.TS) error {
 	v, found, err := c.Value(start)
 	switch {
 	case found && errs.Unreadable(err):
-		k.values = append(k.values, value{start: start})
+		k.setValue(value{start: start})
 	case found && err == nil:
-		k.values = append(k.values, value{start, xxh3.Hash128(v).Bytes()})
+		k.setValue(value{start, xxh3.Hash128(v).Bytes()})
 	default:
 		return err
 	}
@@ -92,7 +105,8 @@ func (k *keyRecords) addPair(c *scan.Cursor, pair scan.Record, raw scan.RawMode,
 	v, err := c.RawValue(pair)
 	if errs.Unreadable(err) { // like a long value that cannot be read
 		w := mvcc.Write{Type: mvcc.WritePut, StartTS: pair.TS}
-		k.data, k.values = w.Append(k.data), append(k.values, value{start: pair.TS})
+		k.data = w.Append(k.data)
+		k.setValue(value{start: pair.TS})
 		return nil
 	}
 	k.data = recordOfPair(pair.TS, v, raw, now).Append(k.data)
@@ -118,10 +132,12 @@ func (k *keyRecords) until(t mvcc.TS) *keyRecords {
 	if t == mvcc.MaxTS {
 		return k
 	}
-	out := k.filter(func(ts mvcc.TS) bool { return ts <= t })
-	out.cutAt = t
+	out := &keyRecords{values: k.values, cutAt: t}
 	for i, v := range k.versions {
-		if v.ts > t && k.isPutOrDelete(i) {
+		if v.ts <= t {
+			out.data = append(out.data, k.record(i)...)
+			out.versions = append(out.versions, version{v.ts, len(out.data)})
+		} else if k.isPutOrDelete(i) {
 			out.later = v.ts
 		}
 	}
@@ -132,18 +148,6 @@ func (k *keyRecords) until(t mvcc.TS) *keyRecords {
 	mayCommitByThen := begunByThen && out.later == 0
 	if err != nil || mayCommitByThen {
 		out.lock = k.lock
-	}
-	return out
-}
-
-// filter returns some of the versions, and no lock.
-func (k *keyRecords) filter(keep func(mvcc.TS) bool) *keyRecords {
-	out := &keyRecords{values: k.values, cutAt: k.cutAt}
-	for i, v := range k.versions {
-		if keep(v.ts) {
-			out.data = append(out.data, k.record(i)...)
-			out.versions = append(out.versions, version{v.ts, len(out.data)})
-		}
 	}
 	return out
 }
@@ -168,15 +172,17 @@ func (k *keyRecords) record(i int) []byte {
 	return k.data[from:k.versions[i].end]
 }
 
+// search returns the index of the newest version at or before t, or the number of versions.
+func (k *keyRecords) search(t mvcc.TS) int {
+	return sort.Search(len(k.versions), func(i int) bool { return k.versions[i].ts <= t })
+}
+
 // find returns the index of the version with a timestamp; -1 if there is none.
 func (k *keyRecords) find(ts mvcc.TS) int {
-	i, ok := slices.BinarySearchFunc(k.versions, ts, func(v version, ts mvcc.TS) int {
-		return cmp.Compare(ts, v.ts)
-	})
-	if !ok {
-		return -1
+	if i := k.search(ts); i < len(k.versions) && k.versions[i].ts == ts {
+		return i
 	}
-	return i
+	return -1
 }
 
 // findVisible returns the index of the version that a reader at t finds; -1 if there is none. An
@@ -201,10 +207,17 @@ func (k *keyRecords) findVisible(t mvcc.TS) int {
 
 // value returns the hash of a value in the default column family.
 func (k *keyRecords) value(start mvcc.TS) (sum hash, found bool) {
-	for _, v := range k.values {
-		if v.start == start {
-			return v.sum, true
-		}
+	if i, found := slices.BinarySearchFunc(k.values, start, compareValue); found {
+		return k.values[i].sum, true
 	}
 	return hash{}, false
 }
+
+// setValue adds a value, unless the key has one with that start_ts.
+func (k *keyRecords) setValue(v value) {
+	if i, found := slices.BinarySearchFunc(k.values, v.start, compareValue); !found {
+		k.values = slices.Insert(k.values, i, v)
+	}
+}
+
+func compareValue(v value, start mvcc.TS) int { return cmp.Compare(start, v.start) }

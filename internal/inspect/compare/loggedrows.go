@@ -137,7 +137,7 @@ func (l *loggedRows) lockAnswer(row string) (answer string, index uint64) {
 	locks, _, _ := mvcc.ParseLocks(r.data)
 	for _, lock := range locks {
 		if v := l.records[recordKey{scan.CFDefault, row, lock.StartTS}]; v.data != nil {
-			k.values = append(k.values, value{lock.StartTS, hash(v.data)})
+			k.setValue(value{lock.StartTS, hash(v.data)})
 		}
 	}
 	if !l.isCurrent(r) || r.data != nil && !k.hasEntireLock() {

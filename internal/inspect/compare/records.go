@@ -58,17 +58,25 @@ func (j *job) startReaders(byStore map[*cluster.Member]*keyReader) (out []*keyRe
 // merge reads the streams of the replicas in key order, and calls compareKey for each key whose
 // records differ.
 func (j *job) merge(readers []*keyReader) error {
-	keys := make([]*keyRecords, len(readers))
+	keys, holders := make([]*keyRecords, len(readers)), make([]*keyReader, len(readers))
 	var key []byte
 	for {
 		key = append(key[:0], smallestKey(readers)...)
 		if len(key) == 0 {
 			return nil
 		}
+		isLong := false
 		for i, r := range readers {
-			keys[i] = &r.item
-			if !bytes.Equal(r.key, key) {
-				keys[i] = &keyRecords{}
+			if bytes.Equal(r.key, key) {
+				keys[i], holders[i], isLong = &r.item, r, isLong || r.item.more
+			} else {
+				keys[i], holders[i] = &keyRecords{}, nil
+			}
+		}
+		if isLong {
+			var err error
+			if keys, err = mergePieces(holders, j.c.gcHorizon(), j.c.options.until()); err != nil {
+				return err
 			}
 		}
 		if j.Raw != scan.RawNone {

@@ -134,14 +134,18 @@ func (l *local) hashAreas(ctx context.Context, q Query) (*Digests, error) {
 		g.Go(func() error {
 			sums := make([]uint64, a.Buckets)
 			var buf []byte
+			isGarbage := false // the remaining pieces of the current key
 			err := l.forEachKey(ctx, a, q.Now, func(key []byte, k *keyRecords) error {
+				buf = buf[:0]
 				if a.Exact {
-					buf = k.append(buf[:0], key)
-				} else {
+					buf = k.append(buf, key)
+				} else if !isGarbage {
 					// Encode only the records that all replicas must have: the lock, and the
 					// versions up to Until that GC must keep. buf stays empty if there are none.
-					buf = k.until(q.Until).gcViewAt(q.SafePoint).appendRequired(buf[:0], key)
+					view := k.until(q.Until).gcViewAt(q.SafePoint)
+					buf, isGarbage = view.appendRequired(buf, key), k.more && view.endsRequired()
 				}
+				isGarbage = isGarbage && k.more
 				if len(buf) > 0 {
 					sums[a.bucketOf(key)] += xxh3.Hash(buf)
 				}
@@ -163,8 +167,12 @@ func (l *local) hashAreas(ctx context.Context, q Query) (*Digests, error) {
 func (l *local) writeRecords(ctx context.Context, q Query, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	for _, a := range q.Areas {
+		continuesKey := false
 		err := l.forEachKey(ctx, a, q.Now, func(key []byte, k *keyRecords) error {
-			wanted := a.wants(key) || a.Garbage && k.gcViewAt(q.SafePoint).hasGarbage()
+			// The first piece cannot show that a long key has no garbage.
+			isLong := continuesKey || k.more
+			continuesKey = k.more
+			wanted := a.wants(key) || a.Garbage && (isLong || k.gcViewAt(q.SafePoint).hasGarbage())
 			if !wanted {
 				return nil
 			}
@@ -180,13 +188,14 @@ func (l *local) writeRecords(ctx context.Context, q Query, w io.Writer) error {
 	return out.Flush()
 }
 
-// forEachKey calls fn for the keys of an area. key is the database key without a timestamp.
+// forEachKey calls fn for each piece of the keys of an area. key is the database key without a
+// timestamp.
 func (l *local) forEachKey(ctx context.Context, a Area, now uint64,
 	fn func(key []byte, k *keyRecords) error) (err error) {
 	c := l.s.NewCursor(ctx, scan.Selection{Lower: a.Start, Upper: a.End, Raw: a.Raw,
 		OnlyStray: a.OnlyStray})
 	var k keyRecords
-	for err == nil && c.Next() {
+	for err == nil && (k.more || c.Next()) {
 		if err = k.load(c, a.Raw, now); err == nil {
 			err = fn(c.Key, &k)
 		}

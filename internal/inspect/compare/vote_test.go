@@ -15,6 +15,14 @@ import (
 // regionOf puts one key of the replicas A, B, … to the vote. A row that begins with "!" is in a
 // damaged place. One that begins with "<" is on a replica that lags; these come last.
 func regionOf(o Options, rows ...string) *Region {
+	j, items := jobOf(o, rows)
+	j.compareKey(mvcc.LockKey([]byte("k")), items)
+	j.end()
+	return j.out
+}
+
+// jobOf returns the job of regionOf, and the records of its replicas.
+func jobOf(o Options, rows []string) (*job, []*keyRecords) {
 	t := &regionDiff{c: &comparison{options: o, cluster: new(cluster.Cluster)}, group: new(group),
 		out: new(Region), odd: map[*replica]*Odd{}}
 	var items []*keyRecords
@@ -34,9 +42,7 @@ func regionOf(o Options, rows ...string) *Region {
 		items = append(items, itemOf(row))
 	}
 	j := &job{regionDiff: t, Area: Area{Raw: scan.RawNone, Buckets: 1, Wanted: []byte{1}}}
-	j.compareKey(mvcc.LockKey([]byte("k")), items)
-	t.end()
-	return t.out
+	return j, items
 }
 
 // voteOn describes the result of regionOf.

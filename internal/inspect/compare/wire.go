@@ -3,6 +3,7 @@ package compare
 import (
 	"encoding/binary"
 
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -17,12 +18,13 @@ func appendBytes(dst, b []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(b))), b...)
 }
 
-// append appends a key with all its records. Numbers are uvarints, and bytes follow their length:
+// append appends a piece of a key. Numbers are uvarints, and bytes follow their length:
 //
-//	key | data | lock | n | n × (commit_ts, end in data) | m | m × (start_ts, hash of the value)
+//	key | data | lock | n | n × (commit_ts, end in data) | m | m × (start_ts, value hash) | more
 //
 // data is the n write records, concatenated, the newest first. lock is the lock record, or empty.
-// The m values are those in the default column family, of which only hashes are sent.
+// The m values are those in the default column family, of which only hashes are sent. more is 1 if
+// another piece of the key follows.
 func (k *keyRecords) append(dst, key []byte) []byte {
 	dst = appendBytes(appendBytes(appendBytes(dst, key), k.data), k.lock)
 	dst = binary.AppendUvarint(dst, uint64(len(k.versions)))
@@ -33,7 +35,7 @@ func (k *keyRecords) append(dst, key []byte) []byte {
 	for _, v := range k.values {
 		dst = append(binary.AppendUvarint(dst, uint64(v.start)), v.sum[:]...)
 	}
-	return dst
+	return append(dst, byte(replicastate.Btoi(k.more)))
 }
 
 // maxVersions limits the versions and the values of one key, so that a bad stream cannot exhaust
@@ -50,6 +52,8 @@ type keyReader struct {
 	// each key range that was requested.
 	key  []byte
 	item keyRecords
+	// merged counts the versions of item that mergePieces has taken.
+	merged int
 }
 
 func (r *keyReader) readNumber() (n uint64) {
@@ -76,15 +80,24 @@ func (r *keyReader) fail(why string) {
 	}
 }
 
-// next reads one key, in the form that keyRecords.append writes.
+// nextPiece reads the next piece of the current key.
+func (r *keyReader) nextPiece() {
+	key := string(r.key)
+	if r.next() == nil && string(r.key) != key {
+		r.fail("a key is incomplete")
+	}
+}
+
+// next reads one piece of a key, in the form that keyRecords.append writes.
 func (r *keyReader) next() error {
 	if r.key = r.readField(r.key); len(r.key) == 0 {
 		return r.err
 	}
 	k := &r.item
+	k.reset()
+	r.merged = 0
 	k.data = r.readField(k.data)
 	k.lock = r.readField(k.lock)
-	k.versions, k.values = k.versions[:0], k.values[:0]
 	numVersions := r.readNumber()
 	if numVersions > maxVersions {
 		r.fail("a key has too many versions")
@@ -108,6 +121,7 @@ func (r *keyReader) next() error {
 		sum := &k.values[len(k.values)-1].sum
 		r.readBytes(sum[:], uint64(len(sum)))
 	}
+	k.more = r.readNumber() != 0
 	return r.err
 }
 
@@ -158,6 +172,9 @@ func (k gcView) appendRequired(dst, key []byte) []byte {
 	}
 	return appendBytes(dst, key)
 }
+
+// endsRequired tells whether no later piece of the key can have a required version.
+func (k gcView) endsRequired() bool { return k.findNewest(k.safePoint, k.isChange) >= 0 }
 
 // hasGarbage tells whether a key has a Put or a Delete that is not required. A Put without its long
 // value counts, too: GC may have taken that value, but a wrong start_ts also looks like this.

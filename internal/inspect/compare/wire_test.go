@@ -16,7 +16,7 @@ func TestMalformedRecords(t *testing.T) {
 	const start = "\x01k\x02ab\x00" // a key with two bytes of data, and no lock
 	huge := string(binary.AppendUvarint(nil, 1<<62))
 	for stream, want := range map[string]string{
-		start + "\x01\x09\x02\x00":         "<nil>",
+		start + "\x01\x09\x02\x00\x00":     "<nil>",
 		huge:                               "a record has 4611686018427387904 bytes",
 		start + huge:                       "too many versions",
 		start + "\x00" + huge:              "too many values",

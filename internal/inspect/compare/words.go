@@ -47,8 +47,8 @@ func (k *keyRecords) findReadableChange(t mvcc.TS) int {
 
 // findNewest returns the index of the newest version at or before t that matches, or -1.
 func (k *keyRecords) findNewest(t mvcc.TS, matches func(i int) bool) int {
-	for i, v := range k.versions {
-		if v.ts <= t && matches(i) {
+	for i := k.search(t); i < len(k.versions); i++ {
+		if matches(i) {
 			return i
 		}
 	}
@@ -76,7 +76,8 @@ func (k *keyRecords) isChange(i int) bool {
 // readsAsNothing tells whether a reader at t, who stops at a version, finds no row: the version is
 // a Delete, or a GC fence hides it.
 func (k *keyRecords) readsAsNothing(i int, t mvcc.TS) bool {
-	alone := k.filter(func(ts mvcc.TS) bool { return ts == k.versions[i].ts })
+	alone := keyRecords{cutAt: k.cutAt}
+	alone.copyVersion(k, i)
 	return alone.findVisible(t) < 0
 }
 

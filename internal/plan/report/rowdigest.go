@@ -66,6 +66,9 @@ type Row struct {
 	Key      raftstate.Key `json:"key"`                // encoded, as in a region's range
 	Versions []RowVersion  `json:"versions,omitempty"` // the newest first
 	Locks    []RowLock     `json:"locks,omitempty"`    // in the data and in the log entries
+	// More tells that this is a piece of a long row, and that the next piece has older versions.
+	// Only the first piece has the locks.
+	More bool `json:"more,omitempty"`
 }
 
 // RowVersion is a committed Put or Delete. Raw data of API V1 have no timestamps.

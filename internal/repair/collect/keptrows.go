@@ -1,6 +1,7 @@
 package collect
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -158,12 +159,12 @@ func (r *keptRow) read(commits []report.FoundCommit, judge *txn.Judge) (err erro
 			add(commit, l.CommitRecord(commit))
 		}
 	}
-	for _, record := range r.cursor.Versions {
-		w, err := mvcc.ParseWrite(record.Value)
+	for record := range r.cursor.Versions {
+		w, err := mvcc.ParseWrite(bytes.Clone(record.Value))
 		if err != nil || !record.Stamped { // Stamped: the key ends with a timestamp
 			return errUnreadable
 		}
 		add(record.TS, w)
 	}
-	return nil
+	return r.cursor.Err()
 }

@@ -128,25 +128,24 @@ func (c *comparison) tally(at space) *tally {
 // addRow compares a row of the deleted replica with the same row on the other stores, and counts it
 // in t if a version is missing. Otherwise it notes the missing locks. These count later, if their
 // transactions have committed. plain is true for a raw key of API V1.
-func (c *comparison) addRow(t *tally, row *report.Row, others otherRows, rule rowRule, plain bool) {
-	rowFate, newest, shared := rule.judge(row, others)
-	c.hasCommonVersion = c.hasCommonVersion || shared
+func (c *comparison) addRow(t *tally, row *rowWalk, others otherRows, rule rowRule, plain bool) {
+	j := rule.judge(row, others)
+	c.hasCommonVersion = c.hasCommonVersion || j.shared
 	key := rowKey{row.Key, plain}
-	if rowFate != kept {
-		t.rows[rowFate].add(oneRow(key, newest))
+	if j.worst != kept {
+		t.rows[j.worst].add(oneRow(key, j.newest))
 		return
 	}
 	for _, lock := range row.Locks {
-		if !hasLockOrLaterCommit(others.ofKeepers, lock.Start) && !rule.isCollected(row, lock) {
+		if !hasLockOrLaterCommit(others.ofKeepers, lock.Start) && !j.isCollected(lock) {
 			t.addLock(key, lock)
 		}
 	}
 }
 
-func hasLockOrLaterCommit(rows []*report.Row, start mvcc.TS) bool {
-	return slices.ContainsFunc(rows, func(row *report.Row) bool {
-		laterCommit := len(row.Versions) > 0 && row.Versions[0].Commit > start
-		return laterCommit || hasLock(row, start)
+func hasLockOrLaterCommit(rows []*rowWalk, start mvcc.TS) bool {
+	return slices.ContainsFunc(rows, func(row *rowWalk) bool {
+		return row.newest.Commit > start || row.hasLock(start)
 	})
 }
 

@@ -120,7 +120,8 @@ func formBesideTransactions(s *scan.Store) (report.RawForm, error) {
 	return report.RawStray, nil
 }
 
-// Rows calls fn for the rows of all ranges, in the order of the query. fn may keep them.
+// Rows calls fn for the rows of all ranges, in the order of the query. A long row comes in
+// several pieces: see report.Row.More. fn may keep them.
 func (l Local) Rows(ctx context.Context, q report.RowQuery, fn func(report.Row) error) error {
 	for i, rowRange := range q.Ranges {
 		r, parts := l.newReader(ctx, q, rowRange), rowRange.Parts
@@ -129,9 +130,7 @@ func (l Local) Rows(ctx context.Context, q report.RowQuery, fn func(report.Row) 
 		}
 		for _, part := range parts {
 			for row := range r.rows(part) {
-				copied := report.Row{Range: i, Key: bytes.Clone(row.Key), Locks: row.Locks,
-					Versions: append([]report.RowVersion(nil), row.Versions...)}
-				if err := fn(copied); err != nil {
+				if err := copyPieces(i, row, fn); err != nil {
 					_ = r.close()
 					return err
 				}
@@ -142,6 +141,21 @@ func (l Local) Rows(ctx context.Context, q report.RowQuery, fn func(report.Row) 
 		}
 	}
 	return nil
+}
+
+// copyPieces calls fn with a copy of each piece of a row. rangeIndex is the position of the row's
+// range in the query.
+func copyPieces(rangeIndex int, row *rowWalk, fn func(report.Row) error) error {
+	piece := row.Row
+	piece.Range, piece.Key = rangeIndex, bytes.Clone(row.Key)
+	for {
+		piece.Versions = append([]report.RowVersion(nil), piece.Versions...)
+		if err := fn(piece); err != nil || !piece.More {
+			return err
+		}
+		piece.Locks = nil
+		piece.Versions, piece.More = row.nextPiece()
+	}
 }
 
 // A digest has digestRows rows. The number doubles after every digestsPerSize digests, so that
@@ -261,9 +275,9 @@ func (d *digester) addErased(index int, e Erased) {
 			RowCounts: report.RowCounts{Lost: report.RowCount{Rows: h.Rows, Newest: h.Last}}})
 	}
 	d.current, d.raw = report.RowDigest{Range: index}, false
-	d.divide(func(yield func(*report.Row) bool) {
-		for i := range e.ByJoin {
-			if !yield(&e.ByJoin[i]) {
+	d.divide(func(yield func(*rowWalk) bool) {
+		for _, row := range e.ByJoin {
+			if !yield(new(newRowWalk(row, nil))) {
 				return
 			}
 		}
@@ -272,7 +286,7 @@ func (d *digester) addErased(index int, e Erased) {
 
 // divide makes the digests of some rows. It ends a digest when it is full, and where the table or
 // index changes.
-func (d *digester) divide(rows iter.Seq[*report.Row]) {
+func (d *digester) divide(rows iter.Seq[*rowWalk]) {
 	var spaces spaceFinder
 	for row := range rows {
 		at := spaces.of(row.Key, d.raw)
@@ -295,11 +309,21 @@ func (d *digester) divide(rows iter.Seq[*report.Row]) {
 	}
 }
 
+// hashedAtOnce limits digester.buf.
+const hashedAtOnce = 4 << 10
+
 // add hashes a row into the digest in progress, and counts it.
-func (d *digester) add(row *report.Row) {
+func (d *digester) add(row *rowWalk) {
 	// After the key, a tag byte begins each element: 1 to 4 a version, 'L' a lock, and 0 the end.
 	b := append(binary.AppendUvarint(d.buf[:0], uint64(len(row.Key))), row.Key...)
-	for _, v := range row.Versions {
+	// The judgement has no other rows, as if no other replica had a record of this key.
+	j := judgement{rowRule: rowRule{raw: d.raw, safePoint: d.safePoint}, key: row.Key}
+	for v := range row.remaining {
+		j.add(v)
+		if len(b) > hashedAtOnce {
+			d.hash.Write(b)
+			b = b[:0]
+		}
 		b = append(b, byte(1+replicastate.Btoi(v.Deleted)+2*replicastate.Btoi(v.NoValue)))
 		b = binary.BigEndian.AppendUint64(b, uint64(v.Commit))
 		b = binary.BigEndian.AppendUint64(b, v.Sum)
@@ -311,18 +335,16 @@ func (d *digester) add(row *report.Row) {
 	d.hash.Write(d.buf)
 	d.rows++
 	d.current.Locks += len(row.Locks)
-	d.countPossibleLoss(row)
+	d.countPossibleLoss(&j)
 }
 
 // countPossibleLoss counts the loss for the case that no other replica has the row. If that case
 // comes true, the guard need not fetch the rows.
-func (d *digester) countPossibleLoss(row *report.Row) {
-	// An empty otherRows stands for other replicas that have no record of this key.
-	worst, newest, _ := rowRule{raw: d.raw, safePoint: d.safePoint}.judge(row, otherRows{})
-	if worst != kept && d.current.FirstMissed == nil {
-		d.current.FirstMissed = bytes.Clone(row.Key)
+func (d *digester) countPossibleLoss(j *judgement) {
+	if j.worst != kept && d.current.FirstMissed == nil {
+		d.current.FirstMissed = bytes.Clone(j.key)
 	}
-	switch one := (report.RowCount{Rows: 1, Newest: newest}); worst {
+	switch one := (report.RowCount{Rows: 1, Newest: j.newest}); j.worst {
 	case lost:
 		d.current.Lost.Add(one)
 	case maybeCollected: // so old that GC may have deleted it on the other replicas
@@ -368,7 +390,7 @@ func Held(ctx context.Context, s *scan.Store, spans ...keyrange.Span) (out []rep
 				h := &out[len(out)-1]
 				h.End = append(append(h.End[:0], row.Key...), 0) // the next possible key
 				h.Other += int64(len(row.Locks))
-				for _, v := range row.Versions {
+				for v := range row.remaining {
 					h.Last = max(h.Last, v.Commit)
 					if v.Deleted {
 						h.Other++

@@ -19,12 +19,17 @@ import (
 // decideLocks counts the missing locks of committed transactions as missing rows.
 func (g *checker) decideLocks(ctx context.Context, comparisons []*comparison) error {
 	tallies := g.talliesToDecide(comparisons)
-	keys := primaryKeys(tallies)
+	committed := map[txn]mvcc.TS{}
+	for _, t := range tallies {
+		for owner := range t.locks {
+			committed[owner] = 0
+		}
+	}
+	keys := primaryKeys(committed)
 	if err := g.findReplicasOf(ctx, keys); err != nil {
 		return err
 	}
-	committed, err := g.fetchCommits(ctx, g.primaryRanges(keys))
-	if err != nil {
+	if err := g.fetchCommits(ctx, g.primaryRanges(keys), committed); err != nil {
 		return err
 	}
 	for _, t := range tallies {
@@ -50,13 +55,11 @@ func (g *checker) talliesToDecide(comparisons []*comparison) (tallies []*tally) 
 	return tallies
 }
 
-// primaryKeys returns the encoded primary keys of the missing locks, sorted.
-func primaryKeys(tallies []*tally) []string {
+// primaryKeys returns the encoded primary keys of some transactions, sorted.
+func primaryKeys(txns map[txn]mvcc.TS) []string {
 	keys := map[string]bool{}
-	for _, t := range tallies {
-		for owner := range t.locks {
-			keys[owner.primary] = true
-		}
+	for owner := range txns {
+		keys[owner.primary] = true
 	}
 	return slices.Sorted(maps.Keys(keys))
 }
@@ -103,13 +106,12 @@ func (g *checker) primaryRanges(keys []string) round {
 	return r
 }
 
-// fetchCommits returns the commit_ts of the transactions that have committed. An async commit can
-// be committed while its primary key is still locked. So such a lock counts, too, with its
+// fetchCommits sets the commit_ts of those transactions in committed that have one. An async commit
+// can be committed while its primary key is still locked. So such a lock counts, too, with its
 // start_ts.
-func (g *checker) fetchCommits(ctx context.Context, r round) (map[txn]mvcc.TS, error) {
+func (g *checker) fetchCommits(ctx context.Context, r round, committed map[txn]mvcc.TS) error {
 	var mu sync.Mutex
-	committed := map[txn]mvcc.TS{}
-	err := forEachInParallel(g.members, func(s *member) error {
+	return forEachInParallel(g.members, func(s *member) error {
 		q := g.query(r[s])
 		q.Primaries = true
 		if len(q.Ranges) == 0 {
@@ -118,17 +120,21 @@ func (g *checker) fetchCommits(ctx context.Context, r round) (map[txn]mvcc.TS, e
 		return streamRows(ctx, s.Store, q, func(row report.Row) error {
 			mu.Lock()
 			defer mu.Unlock()
+			primary := string(row.Key)
+			note := func(start, commit mvcc.TS) {
+				if known, wanted := committed[txn{primary, start}]; wanted {
+					committed[txn{primary, start}] = max(known, commit)
+				}
+			}
 			for _, v := range row.Versions {
-				committed[txn{string(row.Key), v.Start}] = v.Commit
+				note(v.Start, v.Commit)
 			}
 			for _, l := range row.Locks {
 				if l.Async {
-					owner := txn{string(row.Key), l.Start}
-					committed[owner] = max(committed[owner], l.Start)
+					note(l.Start, l.Start)
 				}
 			}
 			return nil
 		})
 	})
-	return committed, err
 }

@@ -5,12 +5,12 @@ import (
 	"cmp"
 	"context"
 	"iter"
-	"slices"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -52,6 +52,12 @@ type reader struct {
 	cursor         *scan.Cursor
 	// err is the first error other than damage. noteError sets it, and close returns it.
 	err error
+
+	// readPiece keeps its state within a row in the remaining fields. piece is its last result, and
+	// heldBack has the version that did not fit into it.
+	piece, heldBack []report.RowVersion
+	// obsolete is set when no client can read the stored versions that follow.
+	obsolete bool
 }
 
 // newReader opens a reader for one range of a query. The caller must call close, which also returns
@@ -105,68 +111,59 @@ func (r *reader) noteError(err error) {
 
 func (r *reader) close() error { return cmp.Or(r.err, r.cursor.Close()) }
 
-// rows yields the rows of a part of the range. The key and the versions of a row are valid until
-// the next one.
-func (r *reader) rows(part keyrange.Span) iter.Seq[*report.Row] {
-	return func(yield func(*report.Row) bool) {
-		var out report.Row
+// rows yields the rows of a part of the range. The key of a row is valid until the next row, and a
+// piece of its versions until the next piece.
+func (r *reader) rows(part keyrange.Span) iter.Seq[*rowWalk] {
+	return func(yield func(*rowWalk) bool) {
+		var out rowWalk
+		nextPiece := r.readPiece
 		for row := range r.cursor.Rows(scan.Bounds(part)) {
 			// [1:] drops the data prefix of the database key.
-			out.Key, out.Versions, out.Locks = row.Key[1:], out.Versions[:0], nil
-			r.addStored(&out, row)
-			r.addLogged(&out, row)
-			r.addLocks(&out, row)
+			first := report.Row{Key: row.Key[1:], Locks: r.readLocks(row)}
+			r.obsolete, r.heldBack = false, r.heldBack[:0]
+			first.Versions, first.More = r.readPiece()
 			if r.err != nil {
 				return
 			}
-			if len(out.Versions)+len(out.Locks) > 0 && !yield(&out) {
+			out = newRowWalk(first, nextPiece)
+			if len(first.Versions)+len(first.Locks) > 0 && !yield(&out) {
 				return
 			}
 		}
 	}
 }
 
-// addStored adds the versions that the data has, the newest first. It stops after the oldest
-// version that a client can read: the first one at or below the safe point, or the newest one of a
-// raw pair. With RowRange.History, it adds the older versions, too, but does not hash their values.
-func (r *reader) addStored(out *report.Row, row *scan.Row) {
-	obsolete := false // no reader gets the versions that follow
-	for _, rec := range row.Versions {
-		if rec.Logged {
+// readPiece returns the next versions of the current row, from the data and from the log entries.
+// The stored versions end with the oldest one that a client can read: the first one at or below the
+// safe point, or the newest one of a raw pair. With RowRange.History, the older versions follow,
+// without the hashes of their values.
+func (r *reader) readPiece() (versions []report.RowVersion, more bool) {
+	r.piece, r.heldBack = append(r.piece[:0], r.heldBack...), r.heldBack[:0]
+	for rec := range r.cursor.Versions {
+		isNeeded := rec.Logged || !r.obsolete
+		if !isNeeded && !r.rowRange.History {
 			continue
 		}
-		v, ok := r.decodeVersion(row, rec, r.readsValues && !obsolete)
+		v, ok := r.decodeVersion(&r.cursor.Row, rec, r.readsValues && isNeeded)
 		if !ok {
 			continue
 		}
-		out.Versions = append(out.Versions, v)
-		obsolete = r.rowRange.Raw || v.Commit <= r.query.SafePoint
-		if obsolete && !r.rowRange.History {
-			return
-		}
-	}
-}
-
-// addLogged merges the versions that the log entries write into out, newest first. Call it
-// after addStored.
-func (r *reader) addLogged(out *report.Row, row *scan.Row) {
-	for _, rec := range row.Versions {
 		if !rec.Logged {
-			continue
+			r.obsolete = r.rowRange.Raw || v.Commit <= r.query.SafePoint
 		}
-		v, ok := r.decodeVersion(row, rec, r.readsValues)
-		if !ok {
-			continue
-		}
-		i, there := slices.BinarySearchFunc(out.Versions, v.Commit,
-			func(v report.RowVersion, ts mvcc.TS) int { return cmp.Compare(ts, v.Commit) })
-		switch {
-		case !there:
-			out.Versions = slices.Insert(out.Versions, i, v)
-		case replacesStored(v, out.Versions[i]):
-			out.Versions[i] = v
+		switch last := len(r.piece) - 1; {
+		case last >= 0 && r.piece[last].Commit == v.Commit: // a logged record follows a stored one
+			if replacesStored(v, r.piece[last]) {
+				r.piece[last] = v
+			}
+		case len(r.piece) >= limits.Of(versionsAtOnce):
+			r.heldBack = append(r.heldBack, v)
+			return r.piece, true
+		default:
+			r.piece = append(r.piece, v)
 		}
 	}
+	return r.piece, false
 }
 
 // replacesStored chooses between a logged and a stored version with the same timestamp. The logged
@@ -176,8 +173,12 @@ func replacesStored(logged, stored report.RowVersion) bool {
 	return valueKnown || stored.NoValue
 }
 
-// addLocks adds the prewrites in the data and in the log entries, once for each transaction.
-func (r *reader) addLocks(out *report.Row, row *scan.Row) {
+// readLocks returns the prewrites in the data and in the log entries, once for each transaction.
+func (r *reader) readLocks(row *scan.Row) (locks []report.RowLock) {
+	if len(row.Locks) == 0 {
+		return nil
+	}
+	seen := map[mvcc.TS]bool{}
 	for _, rec := range row.Locks {
 		l, err := mvcc.ParseLock(rec.Value)
 		if err != nil || l.StartTS > r.query.Until {
@@ -186,11 +187,13 @@ func (r *reader) addLocks(out *report.Row, row *scan.Row) {
 		writes := l.Type == mvcc.LockPut || l.Type == mvcc.LockDelete
 		// On a primary key, a prewrite that changes no data counts, too.
 		onPrimary := r.query.Primaries && !l.Pessimistic()
-		if (writes || onPrimary) && !hasLock(out, l.StartTS) {
-			out.Locks = append(out.Locks, report.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
+		if (writes || onPrimary) && !seen[l.StartTS] {
+			seen[l.StartTS] = true
+			locks = append(locks, report.RowLock{Start: l.StartTS, Async: l.AsyncCommit,
 				Primary: bytes.Clone(l.Primary)})
 		}
 	}
+	return locks
 }
 
 // decodeVersion decodes a record; ok is false if the query does not select it. With withSum, it
@@ -268,9 +271,4 @@ func (r *reader) decodePair(v report.RowVersion, rec scan.Record, withSum bool) 
 // because a Sum of 0 means that the value was not hashed.
 func sumOf(v report.RowVersion, value []byte) uint64 {
 	return xxh3.HashSeed(value, uint64(v.Start)<<1|uint64(replicastate.Btoi(v.Deleted))) | 1
-}
-
-// hasLock tells whether a transaction has prewritten a row.
-func hasLock(x *report.Row, start mvcc.TS) bool {
-	return slices.ContainsFunc(x.Locks, func(l report.RowLock) bool { return l.Start == start })
 }

@@ -253,7 +253,7 @@ func (g *checker) countMissingRows(streams map[*member]*stream, s *rowSet) {
 		mayBeOld: unversioned && g.isDamaged(s.from), outvoted: g.Outvoted[s.from.StoreID]}
 	own := streams[s.from]
 	for own.seek(s.fromIndex, nil); own.ok && own.row.Range == s.fromIndex; own.next() {
-		row := &own.row
+		row := own.walk()
 		counts := s.tally(names.of(row.Key, s.rowRange.Raw))
 		others := g.seekOtherRows(streams, s, row.Key)
 		s.addRow(counts, row, others, rule, unversioned)
@@ -264,15 +264,16 @@ func (g *checker) countMissingRows(streams map[*member]*stream, s *rowSet) {
 func (g *checker) seekOtherRows(streams map[*member]*stream, s *rowSet, key []byte) (c otherRows) {
 	for i, k := range s.keepers {
 		if v := streams[g.memberByID[k.store]]; v.seek(s.keeperIndexes[i], key) {
-			c.ofKeepers = append(c.ofKeepers, &v.row)
+			row := v.walk()
+			c.ofKeepers = append(c.ofKeepers, row)
 			if k.action != nil && k.action.Join != nil {
-				c.joined = append(c.joined, &v.row)
+				c.joined = append(c.joined, row)
 			}
 		}
 	}
 	for i, w := range s.bystanders {
 		if v := streams[g.memberByID[w.store]]; v.seek(s.bystanderIndexes[i], key) {
-			c.ofBystanders = append(c.ofBystanders, &v.row)
+			c.ofBystanders = append(c.ofBystanders, v.walk())
 		}
 	}
 	return c

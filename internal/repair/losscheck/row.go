@@ -90,50 +90,71 @@ type rowRule struct {
 
 // otherRows are what the other stores have of a row.
 type otherRows struct {
-	ofKeepers []*report.Row // the row on each keeper, after the repair
+	ofKeepers []*rowWalk // the row on each keeper, after the repair
 	// joined are the rows in ofKeepers whose replicas take rows from other stores.
-	joined []*report.Row
+	joined []*rowWalk
 	// ofBystanders are the rows of replicas that lag, or do not serve afterwards. They only give
 	// evidence.
-	ofBystanders []*report.Row
+	ofBystanders []*rowWalk
 }
 
-// judge returns the fate of a row of a deleted replica. newest is the latest commit among the
-// versions whose fate is not kept. shared tells whether a keeper has any version of the row.
-func (r rowRule) judge(row *report.Row, others otherRows) (worst fate, newest mvcc.TS,
-	shared bool) {
-	collectable := false // a deletion below the safe point hides the remaining versions
-	for i, v := range row.Versions {
-		best := absent
-		for _, k := range others.ofKeepers {
-			best = max(best, r.findVersion(k, v))
-		}
-		if best == conflicting && r.isWrong(row, v, others) {
-			best = covered
-		}
-		shared = shared || best == same
-		isGarbage := collectable && best == absent
-		if f := r.fateOf(v, i == 0, best, others); f != kept && !isGarbage {
-			worst, newest = max(worst, f), max(newest, v.Commit)
-		}
-		collectable = collectable || r.isOldDeletion(v)
+// judgement is the fate of a row of a deleted replica, as far as add has seen its versions.
+type judgement struct {
+	rowRule
+	key    []byte
+	others otherRows
+
+	worst fate
+	// newest is the latest commit among the versions whose fate is not kept.
+	newest mvcc.TS
+	// shared tells whether a keeper has any version of the row.
+	shared bool
+	// begun is set after the first version.
+	begun bool
+	// collectable is set after a deletion below the safe point, which hides the remaining versions.
+	// deletedAt is the commit of the newest such deletion.
+	collectable bool
+	deletedAt   mvcc.TS
+}
+
+// judge merges the versions of a row of a deleted replica with those of the other replicas.
+func (r rowRule) judge(row *rowWalk, others otherRows) judgement {
+	j := judgement{rowRule: r, key: row.Key, others: others}
+	for v := range row.remaining {
+		j.add(v)
 	}
-	return worst, newest, shared
+	return j
 }
 
-// isWrong tells whether the version v of a row is known to be wrong, where a keeper has another
-// record at its timestamp.
-func (r rowRule) isWrong(row *report.Row, v report.RowVersion, others otherRows) bool {
-	return keyrange.HasKey(r.outvoted, row.Key) || r.mayBeOld && others.confirmKeeper(v)
+// add judges the next version of the row. The versions must come newest first.
+func (j *judgement) add(v report.RowVersion) {
+	best := absent
+	for _, k := range j.others.ofKeepers {
+		best = max(best, j.findVersion(k, v))
+	}
+	if best == conflicting && j.isWrong(v) {
+		best = covered
+	}
+	j.shared = j.shared || best == same
+	isGarbage := j.collectable && best == absent
+	if f := j.fateOf(v, !j.begun, best, j.others); f != kept && !isGarbage {
+		j.worst, j.newest = max(j.worst, f), max(j.newest, v.Commit)
+	}
+	j.begun = true
+	if !j.collectable && j.isOldDeletion(v) {
+		j.collectable, j.deletedAt = true, v.Commit
+	}
+}
+
+// isWrong tells whether the version v is known to be wrong, where a keeper has another record at
+// its timestamp.
+func (j *judgement) isWrong(v report.RowVersion) bool {
+	return keyrange.HasKey(j.outvoted, j.key) || j.mayBeOld && j.others.confirmKeeper(v)
 }
 
 // isCollected tells whether GC may have taken the commit of a lock from the keepers, because the
 // row was deleted later. A raft log can still have such a lock.
-func (r rowRule) isCollected(row *report.Row, lock report.RowLock) bool {
-	return slices.ContainsFunc(row.Versions, func(v report.RowVersion) bool {
-		return r.isOldDeletion(v) && v.Commit > lock.Start
-	})
-}
+func (j *judgement) isCollected(lock report.RowLock) bool { return j.deletedAt > lock.Start }
 
 // isOldDeletion tells whether GC may delete v, and all versions before it.
 func (r rowRule) isOldDeletion(v report.RowVersion) bool {
@@ -141,26 +162,23 @@ func (r rowRule) isOldDeletion(v report.RowVersion) bool {
 }
 
 // findVersion looks for the version v in a keeper's row, and returns what the row has in its place.
-func (r rowRule) findVersion(row *report.Row, v report.RowVersion) outcome {
-	i := 0 // the versions before i are newer
-	for i < len(row.Versions) && row.Versions[i].Commit > v.Commit {
-		i++
-	}
-	there := i < len(row.Versions) && row.Versions[i].Commit == v.Commit && !row.Versions[i].NoValue
+func (r rowRule) findVersion(row *rowWalk, v report.RowVersion) outcome {
+	theirs, found := row.seek(v.Commit)
+	there := found && !theirs.NoValue
 	switch {
-	case there && (r.replaced || !row.Versions[i].Contradicts(v)):
+	case there && (r.replaced || !theirs.Contradicts(v)):
 		return same
-	case !there && hasLock(row, v.Start): // the keeper still has the prewrite of v
+	case !there && row.hasLock(v.Start): // the keeper still has the prewrite of v
 		return covered
 	// A newer version hides v from all readers: RawKV reads only the newest one, and nobody reads
 	// below the safe point.
-	case i > 0 && (r.raw || row.Versions[i-1].Commit <= r.safePoint):
+	case row.hasPassed && (r.raw || row.passed.Commit <= r.safePoint):
 		return covered
 	case there:
 		return conflicting
-	case i > 0:
+	case row.hasPassed:
 		return superseded
-	case len(row.Versions) > 0 && !(v.Deleted && row.Versions[0].Deleted):
+	case row.hasVersions && !(v.Deleted && row.newest.Deleted):
 		return older
 	}
 	return absent
@@ -194,13 +212,9 @@ func (r rowRule) fateOf(v report.RowVersion, isNewest bool, best outcome, others
 // confirmKeeper tells whether a second replica has the record that a keeper has in the place of v.
 // A keeper may have taken its record from a bystander in a join, so such a pair counts once.
 func (c otherRows) confirmKeeper(v report.RowVersion) bool {
-	sumOf := func(x *report.Row) uint64 {
-		i := slices.IndexFunc(x.Versions,
-			func(o report.RowVersion) bool { return o.Commit == v.Commit })
-		if i < 0 {
-			return 0
-		}
-		return x.Versions[i].Sum
+	sumOf := func(x *rowWalk) uint64 {
+		theirs, _ := x.seek(v.Commit)
+		return theirs.Sum
 	}
 	copies := map[uint64]int{}
 	for _, x := range c.ofBystanders {
@@ -212,13 +226,13 @@ func (c otherRows) confirmKeeper(v report.RowVersion) bool {
 		}
 	}
 	return slices.ContainsFunc(c.ofKeepers,
-		func(x *report.Row) bool { return sumOf(x) != 0 && copies[sumOf(x)] > 1 })
+		func(x *rowWalk) bool { return sumOf(x) != 0 && copies[sumOf(x)] > 1 })
 }
 
 // showDeleted tells whether a bystander has a deletion of the row that is newer than v.
 func (c otherRows) showDeleted(v report.RowVersion) bool {
-	return slices.ContainsFunc(c.ofBystanders, func(x *report.Row) bool {
-		return slices.ContainsFunc(x.Versions,
-			func(o report.RowVersion) bool { return o.Deleted && o.Commit > v.Commit })
+	return slices.ContainsFunc(c.ofBystanders, func(x *rowWalk) bool {
+		x.seek(v.Commit)
+		return x.passedDeletion
 	})
 }

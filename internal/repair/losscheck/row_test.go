@@ -11,7 +11,7 @@ import (
 
 // rowsOfText reads rows such as "9=a 5=-", with ";" between replicas. A version is its commit_ts
 // and its value; "-" is a deletion, and "?" a value that is missing.
-func rowsOfText(text string) (out []*report.Row) {
+func rowsOfText(text string) (out []*rowWalk) {
 	for replica := range strings.SplitSeq(text, ";") {
 		x := new(report.Row)
 		for word := range strings.FieldsSeq(replica) {
@@ -27,10 +27,19 @@ func rowsOfText(text string) (out []*report.Row) {
 			x.Versions = append(x.Versions, v)
 		}
 		if len(x.Versions) > 0 {
-			out = append(out, x)
+			out = append(out, walkInPieces(x.Versions))
 		}
 	}
 	return out
+}
+
+// walkInPieces returns a walk that gets one version at a time.
+func walkInPieces(versions []report.RowVersion) *rowWalk {
+	return new(newRowWalk(report.Row{More: true}, func() ([]report.RowVersion, bool) {
+		piece := versions[:1]
+		versions = versions[1:]
+		return piece, len(versions) > 0
+	}))
 }
 
 func TestFates(t *testing.T) {
@@ -62,7 +71,7 @@ func TestFates(t *testing.T) {
 		{"15=a", "15=b; 15=b", "15=a", disputed},
 	} {
 		others := otherRows{ofKeepers: rowsOfText(c.kept), ofBystanders: rowsOfText(c.witnessed)}
-		if got, _, _ := rule.judge(rowsOfText(c.deleted)[0], others); got != c.want {
+		if got := rule.judge(rowsOfText(c.deleted)[0], others).worst; got != c.want {
 			t.Errorf("%+v: fate %d", c, got)
 		}
 	}
@@ -86,7 +95,7 @@ func TestOtherValue(t *testing.T) {
 		"old, against one":    {rowRule{mayBeOld: true}, one, disputed},
 		"old, against a join": {rowRule{mayBeOld: true}, joined, disputed},
 	} {
-		if got, _, _ := c.rule.judge(rowsOfText("15=a")[0], c.others); got != c.want {
+		if got := c.rule.judge(rowsOfText("15=a")[0], c.others).worst; got != c.want {
 			t.Errorf("%s: fate %d", name, got)
 		}
 	}
@@ -98,7 +107,8 @@ func TestLockBeforeADeletion(t *testing.T) {
 	for row, want := range map[string]bool{
 		"8=-": true, "10=-": true, "15=a 8=-": true, "11=-": false, "5=-": false, "8=a": false,
 	} {
-		if got := rule.isCollected(rowsOfText(row)[0], lock); got != want {
+		j := rule.judge(rowsOfText(row)[0], otherRows{})
+		if got := j.isCollected(lock); got != want {
 			t.Errorf("%q: collected is %v", row, got)
 		}
 	}
@@ -113,9 +123,9 @@ func TestKeptMeansKept(t *testing.T) {
 			all = append(all, newer+" "+older)
 		}
 	}
-	newest := func(rows []*report.Row) (v report.RowVersion) {
+	newest := func(rows []*rowWalk) (v report.RowVersion) {
 		if len(rows) > 0 {
-			v = rows[0].Versions[0]
+			v = rows[0].newest
 		}
 		return v
 	}
@@ -124,14 +134,15 @@ func TestKeptMeansKept(t *testing.T) {
 			for _, witness := range all {
 				x, others := rowsOfText(deleted), otherRows{ofKeepers: rowsOfText(keeper),
 					ofBystanders: rowsOfText(witness)}
-				if got, _, _ := (rowRule{safePoint: 10}).judge(x[0], others); got != kept {
+				if (rowRule{safePoint: 10}).judge(x[0], others).worst != kept {
 					continue
 				}
 				own, served := newest(x), newest(others.ofKeepers)
 				switch {
 				case own.NoValue, own == served, served.Commit > own.Commit:
 				case own.Deleted && served.Deleted:
-				case served.Commit == 0 && (own.Deleted || others.showDeleted(own)):
+				case served.Commit == 0 && (own.Deleted ||
+					otherRows{ofBystanders: rowsOfText(witness)}.showDeleted(own)):
 				default:
 					t.Errorf("%q is kept by %q, beside %q", deleted, keeper, witness)
 				}

@@ -2,12 +2,9 @@ package losscheck
 
 import (
 	"context"
-	"encoding/json"
-	"io"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -53,36 +50,9 @@ func (l Local) describe(ctx context.Context, _ []raftstate.Key) (Description, er
 	return d, l.wrapError(err)
 }
 
-func (l Local) writeRows(ctx context.Context, q report.RowQuery, out io.Writer) (rpc.Empty, error) {
-	defer progress.Begin(l.Store.FS, progressTitle).End()
-	e := json.NewEncoder(out)
-	var writeErr error
-	err := l.Rows(ctx, q, func(x report.Row) error {
-		writeErr = e.Encode(x)
-		return writeErr
-	})
-	if writeErr != nil { // the guard needs no more rows
-		return rpc.Empty{}, writeErr
-	}
-	return rpc.Empty{}, l.wrapError(err)
-}
-
 func (l Local) tables(ctx context.Context, _ rpc.Empty) (Schema, error) {
 	schema, err := l.Schema(ctx)
 	return schema, l.wrapError(err)
-}
-
-// streamRows calls fn for the answer to Rows.
-func streamRows(ctx context.Context, s rpc.Client, q report.RowQuery,
-	fn func(report.Row) error) error {
-	_, err := Rows.To(ctx, s, q, &report.LineWriter{Add: func(line []byte) error {
-		var x report.Row
-		if err := json.Unmarshal(line, &x); err != nil {
-			return err
-		}
-		return fn(x)
-	}})
-	return err
 }
 
 // Description is a store before the repair.

@@ -15,7 +15,7 @@ import (
 
 // stream is an iterator over a store's answer to Rows.
 type stream struct {
-	// row is the current row, and ok is false after the last one. next sets both.
+	// row is the current piece of a row, and ok is false after the last one. next sets both.
 	row report.Row
 	ok  bool
 	// err is the error with which the answer has ended.
@@ -40,6 +40,14 @@ func newStream(ctx context.Context, s rpc.Client, q report.RowQuery) *stream {
 }
 
 func (v *stream) next() { v.row, v.ok = v.pull() }
+
+// walk begins the current row. The walk moves the stream, up to the last piece of that row.
+func (v *stream) walk() *rowWalk {
+	return new(newRowWalk(v.row, func() ([]report.RowVersion, bool) {
+		v.next()
+		return v.row.Versions, v.row.More
+	}))
+}
 
 // seek goes forward to a row of a range, and tells whether it is there.
 func (v *stream) seek(rangeIndex int, key []byte) bool {

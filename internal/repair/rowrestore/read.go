@@ -123,7 +123,7 @@ func rowsIn(c *scan.Cursor, span keyrange.Span, log *scan.LogOverlay) iter.Seq[*
 		for from := range c.Rows(scan.Bounds(span)) {
 			x, isRow := newRow(from.Key), from.Lock() != nil
 			x.lock = bytes.Clone(from.Lock())
-			for _, v := range from.Versions {
+			for v := range c.Versions {
 				if v.Stamped { // the key ends with a timestamp
 					x.put(v.TS, bytes.Clone(v.Value))
 					isRow = true
@@ -132,7 +132,7 @@ func rowsIn(c *scan.Cursor, span keyrange.Span, log *scan.LogOverlay) iter.Seq[*
 			if log != nil {
 				x.takeValues(log)
 			}
-			if isRow && !yield(x) {
+			if c.Err() != nil || isRow && !yield(x) {
 				return
 			}
 		}

@@ -144,9 +144,9 @@ func (h *replicaSum) each(cf string, span keyrange.Span,
 	for c.Next() {
 		records := c.Versions
 		if cf == scan.CFLock {
-			records = c.Locks
+			records = slices.Values(c.Locks)
 		}
-		for _, record := range records {
+		for record := range records {
 			if err := fn(c, record); err != nil {
 				_ = c.Close()
 				return err

@@ -210,7 +210,7 @@ func (h *Plan) findLostValuesInRow(c *scan.Cursor, found func(brokenRecord)) err
 	prefix := c.Key
 	var newer mvcc.TS // of the Put or Delete after the current record; 0: there is none
 	isHidden := false // one of these newer versions stays
-	for _, v := range c.Versions {
+	for v := range c.Versions {
 		w, err := mvcc.ParseWrite(v.Value)
 		if err != nil || !v.Stamped {
 			continue
