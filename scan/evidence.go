@@ -96,6 +96,8 @@ type Evidence struct {
 	s      *Store
 	write  *rocks.Stream
 	finder RegionFinder
+	// runs has the versions that WriteByStart has passed, by key, for keys with many versions.
+	runs map[string][]versionRun
 }
 
 // Evidence opens the iterator. The caller must call Close.
@@ -104,7 +106,8 @@ func (s *Store) Evidence() (*Evidence, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Evidence{s: s, write: w, finder: s.RegionFinder()}, nil
+	return &Evidence{s: s, write: w, finder: s.RegionFinder(),
+		runs: map[string][]versionRun{}}, nil
 }
 
 // Close closes the iterator.
@@ -118,28 +121,6 @@ func (e *Evidence) Here(user []byte) bool {
 
 // Region returns the live region of this store that holds the key.
 func (e *Evidence) Region(user []byte) (Region, bool) { return e.finder.Find(mvcc.LockKey(user)) }
-
-// WriteByStart finds the write record with which a transaction committed one key. It reads the
-// records from the newest down to commit_ts = start.
-func (e *Evidence) WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write,
-	found bool, err error) {
-	prefix := mvcc.LockKey(user)
-	for ok := e.write.Jump(prefix); ok; ok = e.write.Next() {
-		p, ts, isTxn := mvcc.SplitKey(e.write.User())
-		if !isTxn || !bytes.Equal(p, prefix) || ts < start {
-			break
-		}
-		w, err := e.parseCurrentWrite()
-		if err != nil {
-			return 0, w, false, err
-		}
-		if w.StartTS == start && w.Type != mvcc.WriteRollback {
-			w.ShortValue = bytes.Clone(w.ShortValue)
-			return ts, w, true, nil
-		}
-	}
-	return 0, mvcc.Write{}, false, e.write.Err()
-}
 
 // RollbackAt reports whether the write record at (key, start) says that the transaction was rolled
 // back.

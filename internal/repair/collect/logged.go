@@ -62,7 +62,7 @@ func (c *collector) findLateKeys(ctx context.Context, q report.LateKeysQuery) (r
 func (c *collector) confirmLogged(ev *scan.Evidence) (out []*report.LoggedTxn, _ error) {
 	txns, lacks := c.logged.Txns(), map[*recoverypoint.LoggedTxn]bool{}
 	// In the order of the keys, the lookups read each block once.
-	for _, t := range slices.SortedFunc(slices.Values(txns),
+	for _, t := range slices.SortedStableFunc(slices.Values(txns),
 		func(a, b *recoverypoint.LoggedTxn) int {
 			return bytes.Compare(a.Applied, b.Applied)
 		}) {
