@@ -114,11 +114,17 @@ func (s *Stream) skipHidden() bool {
 			continue
 		}
 		s.last, s.hasLast = append(s.last[:0], u...), true
-		if k := s.p.Kind(); k != ikey.KindDelete && k != ikey.KindSingleDelete && !s.p.Covered() {
+		if !s.p.isDeleted() {
 			return true
 		}
 	}
 	return false
+}
+
+// isDeleted tells whether the current record is a deletion, or a range tombstone covers it.
+func (p *Pass) isDeleted() bool {
+	k := p.Kind()
+	return k == ikey.KindDelete || k == ikey.KindSingleDelete || p.Covered()
 }
 
 // User is the current user key. User and Value are valid until the next move.
@@ -253,15 +259,16 @@ type jumpResult struct {
 // may keep and change the value.
 func (cf *CF) Get(user []byte) (value []byte, kind ikey.Kind, ok bool, err error) {
 	upper := append(bytes.Clone(user), 0)
-	v, err := cf.NewStream(user, upper, nil)
+	p, err := cf.NewPass(user, upper)
 	if err != nil {
 		return nil, 0, false, err
 	}
-	if v.First() {
-		value, kind, ok = bytes.Clone(v.Value()), v.Kind(), true
+	// The newest record decides. The lock of a hot row can have thousands of older ones.
+	if p.Valid() && !p.isDeleted() {
+		value, kind, ok = bytes.Clone(p.Value()), p.Kind(), true
 	}
 	// Close also returns the error of the read.
-	if err := v.Close(); err != nil {
+	if err := p.Close(); err != nil {
 		return value, kind, ok, err
 	}
 	if !ok {

@@ -26,6 +26,7 @@ type tableCache struct {
 	clip bool
 	// salvaged is set once a table has opened that would have failed to open without skip.
 	salvaged atomic.Bool
+	blocks   sst.BlockCache
 
 	mu    sync.Mutex
 	open  map[uint64]*cachedTable // all readers, used or idle, by file number
@@ -74,7 +75,7 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 	// file.
 	fromOverlay := f.Number >= firstIngested
 	o := sst.ReaderOptions{CF: cf, Size: int64(f.Size), LargestSeq: f.LargestSeq,
-		IgnoreStoredSeq: fromOverlay, IsForeign: foreignTo(f)}
+		IgnoreStoredSeq: fromOverlay, IsForeign: foreignTo(f), Cache: &c.blocks}
 	if c.skip != nil {
 		o.Skip = c.skip(cf, f)
 	}

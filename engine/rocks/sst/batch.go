@@ -286,24 +286,12 @@ func (b *Batches) failCorrupt(why string, args ...any) bool {
 	return false
 }
 
-// load reads, verifies and decompresses block i.
+// load makes block i the loaded one.
 func (b *Batches) load(i int) bool {
-	h := b.r.index[i].h
-	raw, err := b.read(i, !b.jumped)
+	afterSeek := b.jumped
 	b.blk, b.jumped = i, false
-	b.loaded += int64(h.size) + trailerSize
-	if err != nil {
-		b.err = err
-		return false
-	}
-	if err := b.r.checksumError(h, raw); err != nil {
-		b.err = err
-		return false
-	}
-	b.stored = raw
-	b.payload, b.buf.dec, err = b.r.decompressBlock(h, raw, b.buf.dec)
-	if err != nil {
-		b.err = err
+	b.loaded += int64(b.r.index[i].h.size) + trailerSize
+	if b.err = b.fetch(i, afterSeek); b.err != nil {
 		return false
 	}
 	var bad string
@@ -312,6 +300,31 @@ func (b *Batches) load(i int) bool {
 	}
 	b.off = 0
 	return true
+}
+
+// fetch reads, verifies and decompresses block i, or takes it from the cache after a seek.
+func (b *Batches) fetch(i int, afterSeek bool) (err error) {
+	h, cache := b.r.index[i].h, b.r.o.Cache
+	if afterSeek {
+		b.sinceSeek = 1 // not 0, which means that there was no seek
+	}
+	usesCache := afterSeek && cache != nil
+	if usesCache {
+		if b.stored, b.payload = cache.get(b.r, i); b.stored != nil {
+			return nil
+		}
+	}
+	if b.stored, err = b.read(i, !afterSeek); err != nil {
+		return err
+	}
+	if err := b.r.checksumError(h, b.stored); err != nil {
+		return err
+	}
+	b.payload, b.buf.dec, err = b.r.decompressBlock(h, b.stored, b.buf.dec)
+	if err == nil && usesCache {
+		cache.offer(b.r, i, b.stored, b.payload)
+	}
+	return err
 }
 
 // beginBlock checks that the loaded block begins above the separator of the previous block. After a
@@ -355,9 +368,7 @@ func (b *Batches) read(i int, sequential bool) ([]byte, error) {
 	}
 	end := h.off + h.size + trailerSize
 	limit := uint64(cmp.Or(r.o.ReadAhead, readAhead))
-	if !sequential {
-		b.sinceSeek = 1 // not 0, which means that there was no seek
-	} else if b.sinceSeek > 0 {
+	if sequential && b.sinceSeek > 0 {
 		limit = min(limit, b.sinceSeek/2)
 		b.sinceSeek += h.size
 	}

@@ -44,6 +44,8 @@ type ReaderOptions struct {
 	// ReadAhead is the number of bytes that one read takes if the table is read in order; 0 means
 	// the usual number.
 	ReadAhead int
+	// Cache keeps blocks for the seeks of Batches; it may be nil.
+	Cache *BlockCache
 }
 
 // Reader reads one table. Its methods may be called from several goroutines, each with its own
