@@ -55,6 +55,12 @@ func TestTiredOutages(t *testing.T) {
 	simulate(t, fmt.Sprint("tired:1-", fixtures.Sample(24, 200)))
 }
 
+// TestOutagesWithAHotRow plays outages whose faults aim at a row with over a thousand versions.
+func TestOutagesWithAHotRow(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("hot:1-", fixtures.Sample(6, 60)))
+}
+
 // TestSharedFaults plays outages in which most replicas have the same fault.
 func TestSharedFaults(t *testing.T) {
 	fixtures.Long(t)

@@ -37,6 +37,8 @@ type costCase struct {
 	command string
 	// Further bounds: the memory does not grow, and the stores are read about once.
 	constantMemory, readsOnce bool
+	// twin names an earlier case that has the versions of this one's hot row in many rows.
+	twin string
 }
 
 const (
@@ -47,6 +49,14 @@ const (
 var costCases = []costCase{
 	{name: "thinned", what: "rows of one region that only one of two survivors has", size: 25,
 		stores: thinned, command: twoLeft + " --to-ts consistent --dry-run"},
+	{name: "versions", what: "versions of as many rows, on two survivors that differ", size: 50_000,
+		stores: missedVersions(manyRows), command: twoLeft + " --yes"},
+	{name: "hot", what: "versions of one row, on two survivors that differ", size: 50_000,
+		stores: missedVersions(oneRow), command: twoLeft + " --yes", twin: "versions"},
+	{name: "counters", what: "logged transactions, each with its own counter", size: 3000,
+		stores: loggedCounters(manyRows), command: oneLeft + " --dry-run"},
+	{name: "counter", what: "logged transactions with one counter", size: 3000,
+		stores: loggedCounters(oneRow), command: oneLeft + " --dry-run", twin: "counters"},
 	{name: "lag", what: "regions in which two stores lag by 50 rows", size: 300,
 		stores: lagging, command: "check"},
 	{name: "locks", what: "locks of one transaction", size: 40_000,
@@ -72,6 +82,7 @@ func (b *runner) costs(s shape, _ float64) (failed error) {
 	out := b.table(s.name, costsHead)
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
+	largeByName := map[string]usage{}
 	for _, c := range costCases {
 		var used [2]usage
 		var bytes int64
@@ -93,7 +104,12 @@ func (b *runner) costs(s shape, _ float64) (failed error) {
 		small, large := used[0], used[1]
 		out.add("| %s | %d %s | %.1f | %d | %.1f | %d | %.1f |", c.name, c.size, c.what, small.cpu,
 			small.rss>>20, large.cpu, large.rss>>20, large.cpu/small.cpu)
-		if err := c.judge(small, large, bytes); err != nil {
+		largeByName[c.name] = large
+		err := c.judge(small, large, bytes)
+		if c.twin != "" {
+			err = errors.Join(err, judgeHotRow(large, largeByName[c.twin]))
+		}
+		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", c.name, err))
 		}
 	}

@@ -33,6 +33,8 @@ type age struct {
 	hasLedger bool
 	// valuesFirst: GC has deleted the long values of old versions, and not yet these versions.
 	valuesFirst bool
+	// counterSeed, unless 0, makes the first hot row a counter: see counter.go.
+	counterSeed uint64
 	// ddl is what has happened to the table of the first hot row.
 	ddl ddlState
 	// caps is the value of all caps of the program, so that few rows reach them; 0: their own.

@@ -108,6 +108,9 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 			l.now = mvcc.FromTime(l.now.Time().Add(time.Hour), false)
 			l.raiseCounters()
 		}
+		if a.counterSeed != 0 && step == 2*steps/3 {
+			l.count(stream(a.counterSeed, ofCounter))
+		}
 		if compactsLogs && oneIn(r, 4) {
 			choose(r, l.logs).compact(l.tick())
 		}

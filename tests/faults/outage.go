@@ -152,6 +152,7 @@ const (
 	ofSteps
 	ofShared
 	ofAftermath
+	ofCounter
 )
 
 // stream returns the random numbers for one part of the outage of a seed.
@@ -176,6 +177,9 @@ func drawBlows(l *life, r *rand.Rand) (blows []blow) {
 		groups = append(groups, choose(r, faultGroups))
 	}
 	row := choose(r, l.hot)
+	if l.age.counterSeed != 0 {
+		row = l.hot[0]
+	}
 	log := l.logOf(row)
 	members := l.membersOf(log, r)
 

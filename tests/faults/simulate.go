@@ -101,6 +101,8 @@ type Seeds struct {
 	Without []int
 	// Variant is the kind of operator, or of outage.
 	Variant Variant
+	// Hot: one row has very many versions. See counter.go.
+	Hot bool
 	// NoLull: no life ends with a lull, or with a quietEnd.
 	NoLull bool
 	// Young: no cluster is old.
@@ -160,6 +162,9 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	if isPartial {
 		a.hasLastID, from = true, []string{wideFixture}
 	}
+	if s.Hot {
+		a.counterSeed = seed + 1
+	}
 	o := drawOutage(t, seed, a, from)
 	o.variant = s.Variant
 	if isPartial {
@@ -195,6 +200,9 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 // String is the inverse of ParseSeeds.
 func (s Seeds) String() string {
 	text := fmt.Sprint(s.Variant, s.First)
+	if s.Hot {
+		text = hotPrefix + text
+	}
 	if s.NoLull {
 		text = noLullPrefix + text
 	}
@@ -215,13 +223,14 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Each may follow a Variant, that may follow "nolull:", and all that "young:" or "noddl:".
+// Before that may come, in this order: "young:" or "noddl:", "nolull:", "hot:", and a Variant.
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
 	if !s.Young {
 		text, s.NoDDL = strings.CutPrefix(text, noDDLPrefix)
 	}
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
+	text, s.Hot = strings.CutPrefix(text, hotPrefix)
 	for _, v := range []Variant{pasting, badLinks, serving, weighing, flaky, reading, tired,
 		shared} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
@@ -333,6 +342,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Variant: o.variant,
 		NoLull: !o.life.endsWithLull(), Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL}
+	replayed.Hot = o.life.age.counterSeed != 0
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
