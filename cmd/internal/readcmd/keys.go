@@ -2,6 +2,7 @@ package readcmd
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
@@ -10,10 +11,10 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/explain"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file parses the keys in flags. A key has three forms. The user key is the one that a client
@@ -105,35 +106,17 @@ func parseKey(flag, text string) ([]byte, error) {
 
 // oneKey has the flags that name one key. Exactly one of the three forms must be given.
 type oneKey struct {
-	user, db string
-	table    int64
-	handle   rowID
-	// flags is set by addFlags. It tells a --table or --handle of 0 from a missing one.
+	user, db, table, handle string
+	// flags is set by addFlags. It tells an empty --handle from a missing one.
 	flags *pflag.FlagSet
 }
-
-// rowID is a flag for a signed or an unsigned row id. TiDB stores the same 64 bits for both.
-type rowID int64
-
-func (r *rowID) Set(text string) error {
-	if unsigned, err := strconv.ParseUint(text, 0, 64); err == nil {
-		*r = rowID(unsigned)
-		return nil
-	}
-	signed, err := strconv.ParseInt(text, 0, 64)
-	*r = rowID(signed)
-	return err
-}
-
-func (r *rowID) Type() string   { return "int64" }
-func (r *rowID) String() string { return strconv.FormatInt(int64(*r), 10) }
 
 func (k *oneKey) addFlags(f *pflag.FlagSet) {
 	k.flags = f
 	f.StringVar(&k.user, "key", "", "user `key`, as TiKV, PD and TiDB print it")
 	f.StringVar(&k.db, "db-key", "", "database `key` in hex, or escaped as tikv-ctl prints it")
-	f.Int64Var(&k.table, "table", 0, "`id` of the table in TiDB, with --handle")
-	f.Var(&k.handle, "handle", "`id` of the row, with --table")
+	f.StringVar(&k.table, "table", "", "`table` of the row: db.table or id, with --handle")
+	f.StringVar(&k.handle, "handle", "", "`values` of the row's primary key, or its _tidb_rowid")
 }
 
 func (k *oneKey) check() error {
@@ -144,14 +127,29 @@ func (k *oneKey) check() error {
 	if k.flags.Changed("table") != k.flags.Changed("handle") {
 		return term.Usagef("--table and --handle go together")
 	}
-	return nil
+	if !k.flags.Changed("table") {
+		return nil
+	}
+	_, err := k.rowName()
+	return err
+}
+
+func (k *oneKey) rowName() (explain.RowName, error) {
+	if id, err := strconv.ParseInt(k.table, 0, 64); err == nil {
+		return explain.RowName{TableID: id, Handle: k.handle}, nil
+	}
+	name, ok := tableName(k.table, func(quoted string) string { return quoted })
+	if !ok {
+		return explain.RowName{}, term.Usagef("--table is db.table or an id, not %q", k.table)
+	}
+	return explain.RowName{Table: name, Handle: k.handle}, nil
 }
 
 // candidateKeys returns the user keys that the flags can mean, the most literal one first: a raw
-// key can look like an encoded one. It needs the form of the raw data to decode a database key.
+// key can look like an encoded one.
 //
 // If there are keys beside an error, the error holds unless one of them is stored.
-func (k *oneKey) candidateKeys(raw scan.RawMode) (keys [][]byte, err error) {
+func (k *oneKey) candidateKeys(ctx context.Context, c *cluster.Cluster) (keys [][]byte, err error) {
 	switch {
 	case k.user != "":
 		if keys, err = explain.ListReadings(k.user); err != nil {
@@ -159,13 +157,18 @@ func (k *oneKey) candidateKeys(raw scan.RawMode) (keys [][]byte, err error) {
 		}
 		return keys, err
 	case k.db == "":
-		return [][]byte{describe.TableRowKey(k.table, int64(k.handle))}, nil
+		name, _ := k.rowName() // check has reported the error
+		user, err := explain.FindRow(ctx, c, name)
+		if err != nil {
+			return nil, err
+		}
+		return [][]byte{user}, nil
 	}
 	db, err := parseKey("db-key", k.db)
 	if err != nil {
 		return nil, err
 	}
-	user, err := describe.UserKeyOf(raw, db)
+	user, err := describe.UserKeyOf(c.Raw, db)
 	if err != nil {
 		return nil, term.Usagef("--db-key: %v; --key takes the other forms of a key", err)
 	}

@@ -20,43 +20,57 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // mvccCmd returns the command mvcc. It prints the locks, write records and values of one key.
 func (a *App) mvccCmd() *cobra.Command {
 	var k oneKey
+	var limit int
 	cmd := term.Command("mvcc", func(cmd *cobra.Command, args []string) error {
 		if err := k.check(); err != nil {
 			return err
 		}
+		if limit < 0 {
+			return term.Usagef("--limit is 0 or more")
+		}
 		how := datadir.OpenMode{LogOptional: true}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
-			return a.printMVCC(cmd.Context(), c, &k)
+			return a.printMVCC(cmd.Context(), c, &k, limit)
 		})
 	})
 	k.addFlags(cmd.Flags())
+	cmd.Flags().IntVar(&limit, "limit", 20, "print this `number` of the newest versions; 0: all")
 	a.addReadFlags(cmd.Flags())
 	return cmd
 }
 
 // printMVCC prints the records of a key in its best replica, and in those that differ from it.
-func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey) error {
-	keys, keyErr := k.candidateKeys(c.Raw)
-	user, isStored, err := explain.ChooseStored(ctx, c, keys)
-	if err != nil || !isStored && keyErr != nil {
-		return cmp.Or(err, keyErr)
+func (a *App) printMVCC(ctx context.Context, c *cluster.Cluster, k *oneKey, limit int) error {
+	keys, keyErr := k.candidateKeys(ctx, c)
+	if len(keys) == 0 {
+		return keyErr
 	}
-	r, err := explain.ExplainKey(ctx, c, user)
+	r, err := explain.ExplainKey(ctx, c, keys, limit)
 	if err != nil {
 		return err
 	}
+	if err := cmp.Or(keyErr, r.CheckPossible()); err != nil && !r.IsStored {
+		return err
+	}
+	user := r.User
 	if best := r.Replicas[0]; len(c.Members) > 1 {
 		a.Say("the records are those of store %d, %s", best.StoreID, best.Dir)
 	}
-	if err := a.OutputDoc(r, keyDoc(r, isStored)); err != nil {
+	if err := a.OutputDoc(r, keyDoc(r)); err != nil {
 		return err
 	}
-	if !isStored && c.Raw == scan.RawV2 && r.KeyDecoded.KeyspaceID == nil {
+	if _, isRowID := tidb.ParseRowID(k.handle); isRowID && r.Table != nil &&
+		!r.Table.IsCommonHandle && r.Table.Primary() != nil && !r.Table.PKIsHandle {
+		a.Warn("the primary key is not clustered, so %s is read as a _tidb_rowid. For the primary "+
+			"key, pass --handle %s", k.handle, r.Table.HandleForm())
+	}
+	if !r.IsStored && c.Raw == scan.RawV2 && r.KeyDecoded.KeyspaceID == nil {
 		a.Warn("the cluster has API V2, and this key has no keyspace. %s", inKeyspace(0, user))
 	}
 	// Warn if the replica may lack records of this key, for example because it is damaged or lags.
@@ -101,14 +115,11 @@ func checkReplicasAgree(replicas []explain.Replica) error {
 // hasUnreadableRecord tells whether any record of the key does not decode or lacks its value.
 func hasUnreadableRecord(r *describe.KeyReport) bool {
 	badLock := func(l describe.LockView) bool { return l.Error != "" || l.ValueMissing }
-	badWrite := func(w describe.WriteView) bool { return w.Error != "" || w.ValueMissing }
-	badValue := func(v describe.ValueView) bool { return v.Error != "" }
-	return slices.ContainsFunc(r.Locks, badLock) || slices.ContainsFunc(r.Writes, badWrite) ||
-		slices.ContainsFunc(slices.Concat(r.Values, r.Raw), badValue)
+	return r.Total.Unreadable > 0 || slices.ContainsFunc(r.Locks, badLock)
 }
 
-// keyDoc formats a key. isStored says that any replica has records of it.
-func keyDoc(r *explain.Key, isStored bool) *term.Doc {
+// keyDoc formats a key.
+func keyDoc(r *explain.Key) *term.Doc {
 	d := &term.Doc{Data: true}
 	d.Field("key", "%s", r.Key)
 	d.Field("is", "%s", r.KeyDecoded)
@@ -117,7 +128,13 @@ func keyDoc(r *explain.Key, isStored bool) *term.Doc {
 	}
 	d.Field("db key", "%s", r.DBKey)
 	d.Field("region", "%s", regionText(r.Region))
-	if !isStored {
+	switch {
+	case r.IsStored:
+	case r.Table == nil && r.KeyDecoded.TableID != 0:
+		d.Title("these stores have no record of this key, and no definition of table %d",
+			r.KeyDecoded.TableID)
+		return d
+	default:
 		d.Title("nothing is stored under this key")
 		return d
 	}
@@ -179,29 +196,35 @@ func addRecords(d *term.Doc, r *describe.KeyReport, store uint64) {
 	if r.Empty() {
 		d.Title("store %d has no record of this key", store)
 	}
-	table := func(title string, rows int, header ...string) *term.Table {
-		if rows > 0 {
+	table := func(title string, rows, total int, header ...string) *term.Table {
+		switch {
+		case rows < total:
+			d.Title("%s: %s of %s records; --limit 0 prints all", title,
+				humanize.Number(rows), humanize.Number(total))
+		case rows > 0:
 			d.Title("%s", title)
 		}
 		return d.Table(header...)
 	}
-	t := table("lock column family", len(r.Locks), "type", "start_ts", "started", "primary", "more")
+	t := table("lock column family", len(r.Locks), len(r.Locks),
+		"type", "start_ts", "started", "primary", "more")
 	for _, l := range r.Locks {
 		t.Add(l.Type, l.StartTS, l.StartTime, l.Primary, recordtext.DetailsOfLock(l))
 	}
-	t = table("write column family, newest first", len(r.Writes),
+	t = table("write column family, newest first", len(r.Writes), r.Total.Writes,
 		"commit_ts", "committed", "type", "start_ts", "value", "more")
 	for _, w := range r.Writes {
 		t.Add(w.CommitTS, w.CommitTime, w.Type, w.StartTS, recordtext.ValueOfWrite(w),
 			recordtext.DetailsOfWrite(w))
 	}
-	t = table("default column family, newest first", len(r.Values),
+	t = table("default column family, newest first", len(r.Values), r.Total.Values,
 		"start_ts", "started", "bytes", "value", "of", "more")
 	for _, v := range r.Values {
 		t.Add(*v.StartTS, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), v.Owner,
 			recordtext.DetailsOfValue(v))
 	}
-	t = table("raw data, newest first", len(r.Raw), "ts", "time", "bytes", "value", "more")
+	t = table("raw data, newest first", len(r.Raw), r.Total.Raw,
+		"ts", "time", "bytes", "value", "more")
 	for _, v := range r.Raw {
 		ts := "-"
 		if v.StartTS != nil {

@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -418,22 +417,4 @@ func (c *Cluster) Damage(ctx context.Context) (all Damage, err error) {
 		all.Any, all.HidesRows = all.Any || d.Any, cmp.Or(all.HidesRows, d.HidesRows)
 	}
 	return all, err
-}
-
-// Records returns all records of a user key in its best replica. If there is no replica, they are
-// those of the first store that has any.
-func (c *Cluster) Records(ctx context.Context, user []byte) (*describe.KeyReport, *Member, error) {
-	members := c.Members
-	for _, k := range c.chunks(bestLayer, keySpan(c.Key(user))) {
-		members = []*Member{k.on}
-	}
-	for i := 0; ; i++ {
-		found, err := askKeys.Of(ctx, members[i], [][]byte{user})
-		if err != nil {
-			return nil, nil, err
-		}
-		if !found[0].Empty() || i == len(members)-1 {
-			return found[0], members[i], nil
-		}
-	}
 }

@@ -337,22 +337,17 @@ func (l *Local) describeDamage(context.Context, rpc.Empty) (Damage, error) {
 	return d, nil
 }
 
-// readKeys returns all records of user keys.
-func (l *Local) readKeys(_ context.Context, keys [][]byte) ([]*describe.KeyReport, error) {
-	return l.readKeysWith(describe.Key, keys)
+func (l *Local) readKey(_ context.Context, q describe.KeyQuery) (*describe.KeyReport, error) {
+	return describe.Key(l.store, q)
 }
 
-// readKeysPastDamage is readKeys, but leaves out the records that damage hides.
-func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) ([]*describe.KeyReport,
-	error) {
-	return l.readKeysWith(describe.ReadableKey, keys)
-}
-
-func (l *Local) readKeysWith(read func(*scan.Store, []byte) (*describe.KeyReport, error),
-	keys [][]byte) (out []*describe.KeyReport, err error) {
+// readKeysPastDamage returns all records of user keys, apart from those that damage hides.
+func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) (out []*describe.KeyReport,
+	err error) {
 	out = make([]*describe.KeyReport, len(keys))
 	for i, user := range keys {
-		if out[i], err = read(l.store, user); err != nil {
+		out[i], err = describe.Key(l.store, describe.KeyQuery{User: user, PastDamage: true})
+		if err != nil {
 			return nil, err
 		}
 	}

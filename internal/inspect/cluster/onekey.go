@@ -26,23 +26,37 @@ func (c *Cluster) replicasOfKey(user []byte) []storeReplica {
 	return keyrange.Overlapping(c.ranges, keySpan(c.Key(user)))[0].replicas
 }
 
-// ReadReplicas is Records for each replica of a key. The best one comes first.
-func (c *Cluster) ReadReplicas(ctx context.Context, user []byte) ([]KeyReplica, error) {
-	report, on, err := c.Records(ctx, user)
-	if err != nil {
-		return nil, err
+// ReadReplicas returns the records of a key in each of its replicas, the best one first. If no
+// region has the key, it returns those of the first store that has any. limit is that of
+// describe.KeyQuery.
+func (c *Cluster) ReadReplicas(ctx context.Context, user []byte, limit int) (_ []KeyReplica,
+	err error) {
+	members := c.Members
+	for _, k := range c.chunks(bestLayer, keySpan(c.Key(user))) {
+		members = []*Member{k.on}
 	}
-	all := []KeyReplica{{KeyReport: report, On: on}}
+	q := describe.KeyQuery{User: user, Limit: limit}
+	var best KeyReplica
+	for _, best.On = range members {
+		if best.KeyReport, err = askKey.Of(ctx, best.On, q); err != nil {
+			return nil, err
+		}
+		if !best.Empty() {
+			break
+		}
+	}
+	all := []KeyReplica{best}
+	q.PastDamage = true
 	for _, r := range c.replicasOfKey(user) {
-		if r.on == on {
+		if r.on == best.On {
 			all[0].Index = r.Index
 			continue
 		}
-		found, err := AskReadableKeys.Of(ctx, r.on, [][]byte{user})
+		found, err := askKey.Of(ctx, r.on, q)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, KeyReplica{found[0], r.on, r.Index})
+		all = append(all, KeyReplica{found, r.on, r.Index})
 	}
 	return all, nil
 }

@@ -54,7 +54,7 @@ var (
 	askNewerSums = rpc.New("read/newer-sums", (*Local).sumNewer).Checked(
 		func(q newerQuery, a []uint64) bool { return len(a) == len(q.Spans) })
 	askTransactions = rpc.New("read/transactions", (*Local).countedTransactions)
-	askKeys         = rpc.New("read/keys", (*Local).readKeys).Checked(rpc.OneEach)
+	askKey          = rpc.New("read/key", (*Local).readKey).Checked(rpc.NotNil)
 	// AskReadableKeys returns all records of user keys that damage does not hide.
 	AskReadableKeys = rpc.New("read/readable-keys",
 		(*Local).readKeysPastDamage).Checked(rpc.OneEach)

@@ -148,7 +148,7 @@ func TestKeyHoldsItsHistory(t *testing.T) {
 		}
 		titan := 0
 		for key, commits := range byKey {
-			r, err := describe.Key(s, []byte(key))
+			r, err := describe.Key(s, describe.KeyQuery{User: []byte(key)})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -2,7 +2,6 @@ package describe
 
 import (
 	"bytes"
-	"fmt"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -11,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// KeyReport has all records of a store for one user key.
+// KeyReport has the records of a store for one user key.
 type KeyReport struct {
 	Key        string       `json:"key"`    // user key, upper-case hex
 	DBKey      string       `json:"db_key"` // key in the lock column family, upper-case hex
@@ -23,6 +22,19 @@ type KeyReport struct {
 	Values []ValueView `json:"values"` // default column family, newest first
 	// Raw has the raw data of the key: API V2 entries, newest first, or one pair without a version
 	Raw []ValueView `json:"raw"`
+	// Total also covers the records that KeyQuery.Limit leaves out.
+	Total KeyTotal `json:"total"`
+}
+
+// KeyTotal sums up all records of a key, apart from its locks.
+type KeyTotal struct {
+	Writes int `json:"writes"`
+	Values int `json:"values"`
+	Raw    int `json:"raw"`
+	// Unreadable counts the records that do not decode, and the versions whose value is missing.
+	Unreadable int `json:"unreadable"`
+	// Digest is equal for two replicas if they have the same versions, with the same values.
+	Digest string `json:"digest"`
 }
 
 // Empty reports whether the store has no record of the key.
@@ -30,25 +42,32 @@ func (r *KeyReport) Empty() bool {
 	return len(r.Locks)+len(r.Writes)+len(r.Values)+len(r.Raw) == 0
 }
 
+// KeyQuery asks for the records of one user key.
+type KeyQuery struct {
+	User []byte
+	// Limit is the number of the newest records to list for each column family; 0: all. The report
+	// always has the version that clients read, and the values of the listed versions and locks.
+	Limit int
+	// PastDamage continues with the other column families if one is damaged.
+	PastDamage bool
+}
+
+// fatal returns the error of reading a column family, unless the read continues after it.
+func (q KeyQuery) fatal(err error) error {
+	if q.PastDamage {
+		return errs.IgnoreUnreadable(err)
+	}
+	return err
+}
+
 // Key reads the records of one user key in all column families. The report includes records that do
 // not decode.
-func Key(s *scan.Store, user []byte) (*KeyReport, error) {
-	return readKey(s, user, func(err error) error { return err })
-}
-
-// ReadableKey is Key, but goes on with the next column family if it meets damage.
-func ReadableKey(s *scan.Store, user []byte) (*KeyReport, error) {
-	return readKey(s, user, errs.IgnoreUnreadable)
-}
-
-// readKey implements Key and ReadableKey. fatal gets the error of reading each column family. It
-// returns that error to end the reading, or nil to go on.
-func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, error) {
+func Key(s *scan.Store, q KeyQuery) (*KeyReport, error) {
 	mode, err := s.RawMode()
 	if err != nil {
 		return nil, err
 	}
-	prefix := mvcc.LockKey(user)
+	user, prefix := q.User, mvcc.LockKey(q.User)
 	// A raw key of API V1 is stored without encoding and timestamp, and has no locks or versions.
 	bare := mode == scan.RawV1 || mode == scan.RawV1TTL
 	if bare {
@@ -60,7 +79,7 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 		Locks: []LockView{}, Writes: []WriteView{}, Values: []ValueView{}, Raw: []ValueView{},
 	}
 	if bare {
-		return r, fatal(addRawV1Pair(s, r, prefix, mode))
+		return r, q.fatal(addRawV1Pair(s, r, prefix, mode))
 	}
 	// A RawKV client may have written the same key beside the transactional data.
 	pair := append([]byte{mvcc.DataPrefix}, user...)
@@ -71,7 +90,7 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 		}
 	}
 	v, kind, locked, err := s.DB.CF(scan.CFLock).Get(prefix)
-	if fatal(err) != nil {
+	if q.fatal(err) != nil {
 		return nil, err
 	}
 	if locked {
@@ -80,50 +99,7 @@ func readKey(s *scan.Store, user []byte, fatal func(error) error) (*KeyReport, e
 		}
 		r.Locks = viewLocks(user, v)
 	}
-	err = eachVersion(s, scan.CFWrite, prefix, func(ts mvcc.TS, key []byte, kind ikey.Kind,
-		value []byte) {
-		if v, err := s.Value(scan.CFWrite, kind, key, value); err != nil {
-			r.Writes = append(r.Writes, WriteView{CommitTS: ts, CommitTime: ts.RFC3339(),
-				Error: err.Error(), Raw: humanize.Hex(value)})
-		} else {
-			r.Writes = append(r.Writes, viewWrite(ts, v))
-		}
-	})
-	if fatal(err) != nil {
-		return nil, err
-	}
-	raw := formOf(user, mode)
-	err = eachVersion(s, scan.CFDefault, prefix, func(ts mvcc.TS, key []byte, kind ikey.Kind,
-		value []byte) {
-		v := viewValue(s, key, kind, value, raw)
-		v.StartTS, v.StartTime = &ts, ts.RFC3339()
-		if raw == scan.RawV2 {
-			r.Raw = append(r.Raw, v)
-		} else {
-			r.Values = append(r.Values, v)
-		}
-	})
-	r.linkValues()
-	return r, fatal(err)
-}
-
-// eachVersion calls fn for each version of a key, newest first.
-func eachVersion(s *scan.Store, cf string, prefix []byte,
-	fn func(ts mvcc.TS, key []byte, kind ikey.Kind, value []byte)) error {
-	// Timestamp 0 sorts last. The extra byte makes upper the first key after all versions.
-	lower := mvcc.AppendTS(bytes.Clone(prefix), mvcc.MaxTS)
-	upper := append(mvcc.AppendTS(bytes.Clone(prefix), 0), 0)
-	v, err := s.DB.CF(cf).NewStream(lower, upper, nil)
-	if err != nil {
-		return err
-	}
-	defer v.Close()
-	for ok := v.First(); ok; ok = v.Next() {
-		if p, ts, ok := mvcc.SplitKey(v.User()); ok && bytes.Equal(p, prefix) {
-			fn(ts, v.User(), v.Kind(), v.Value())
-		}
-	}
-	return v.Err()
+	return r, addVersions(s, r, q, formOf(user, mode))
 }
 
 // formOf returns the form of the rows of a key. API V2 has transactional keys beside raw ones.
@@ -134,20 +110,34 @@ func formOf(user []byte, mode scan.RawMode) scan.RawMode {
 	return mode
 }
 
-// viewValue decodes a row of the default column family. raw is the form of the row.
-func viewValue(s *scan.Store, key []byte, kind ikey.Kind, value []byte,
-	raw scan.RawMode) ValueView {
-	v := ValueView{InTitan: kind == ikey.KindBlobIndex}
-	full, err := s.Value(scan.CFDefault, kind, key, value)
-	if err == nil {
-		full, v.ExpireUnix, v.Deleted, err = raw.Parse(full)
+// storedValue is a row of the default column family. If err is set, data has the stored bytes.
+type storedValue struct {
+	ValueView // without Value and Error
+	data      []byte
+	err       error
+}
+
+// readValue decodes a row of the default column family. raw is the form of the row.
+func readValue(s *scan.Store, key []byte, kind ikey.Kind, value []byte,
+	raw scan.RawMode) (v storedValue) {
+	v.InTitan = kind == ikey.KindBlobIndex
+	if v.data, v.err = s.Value(scan.CFDefault, kind, key, value); v.err == nil {
+		v.data, v.ExpireUnix, v.Deleted, v.err = raw.Parse(v.data)
 	}
-	if err != nil {
-		v.Error, v.Value = err.Error(), humanize.Hex(value)
-		return v
+	if v.err != nil {
+		v.data = value
 	}
-	v.Bytes, v.Value = len(full), humanize.Hex(full)
 	return v
+}
+
+func (v storedValue) view() ValueView {
+	v.Value = humanize.Hex(v.data)
+	if v.err != nil {
+		v.Error = v.err.Error()
+	} else {
+		v.Bytes = len(v.data)
+	}
+	return v.ValueView
 }
 
 // addRawV1Pair adds the raw pair at a database key to r.Raw, if it exists.
@@ -156,39 +146,13 @@ func addRawV1Pair(s *scan.Store, r *KeyReport, key []byte, mode scan.RawMode) er
 	if err != nil || !ok {
 		return err
 	}
-	r.Raw = append(r.Raw, viewValue(s, key, kind, value, mode))
+	v := readValue(s, key, kind, value, mode)
+	r.Total.Raw++
+	if v.err != nil {
+		r.Total.Unreadable++
+	}
+	r.Raw = append(r.Raw, v.view())
 	return nil
-}
-
-// linkValues sets the Owner of each default row, and marks versions and locks whose value is
-// missing.
-func (r *KeyReport) linkValues() {
-	at := make(map[mvcc.TS]*ValueView, len(r.Values))
-	for i := range r.Values {
-		at[*r.Values[i].StartTS] = &r.Values[i]
-	}
-	for i := range r.Writes {
-		w := &r.Writes[i]
-		if w.Type != "put" || w.ShortValue != nil {
-			continue
-		}
-		if v := at[w.StartTS]; v != nil {
-			v.Owner = fmt.Sprintf("version %s", w.CommitTS)
-		} else {
-			w.ValueMissing = true
-		}
-	}
-	for i := range r.Locks {
-		l := &r.Locks[i]
-		if l.Type != "put" || l.ShortValue != nil {
-			continue
-		}
-		if v := at[l.StartTS]; v == nil {
-			l.ValueMissing = true
-		} else if v.Owner == "" {
-			v.Owner = "lock"
-		}
-	}
 }
 
 // ParseUserKey returns the user key of a key as TiKV, PD and TiDB print it. The key is raw or

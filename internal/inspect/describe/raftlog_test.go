@@ -93,7 +93,7 @@ func inData(t *testing.T, s *scan.Store, q describe.LogRequest) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := describe.Key(s, user)
+	r, err := describe.Key(s, describe.KeyQuery{User: user})
 	if err != nil {
 		t.Fatal(err)
 	}

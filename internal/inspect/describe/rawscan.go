@@ -222,7 +222,7 @@ func (c *rawScan) decodeData(r *RawRecord, user, key []byte, ts mvcc.TS, kind ik
 	case c.o.CF == scan.CFDefault:
 		r.Value = new(ValueView)
 		if hasValue {
-			*r.Value = viewValue(c.s, key, kind, value, formOf(user, c.mode))
+			*r.Value = readValue(c.s, key, kind, value, formOf(user, c.mode)).view()
 		}
 		if c.mode.Versioned() {
 			r.Value.StartTS, r.Value.StartTime = &ts, ts.RFC3339()

@@ -32,6 +32,12 @@ type Key struct {
 	Transactions []Transaction `json:"transactions,omitempty"`
 	// Replicas has the best one first.
 	Replicas []Replica `json:"replicas"`
+
+	// User is the user key, and IsStored tells whether any replica has records of it.
+	User     []byte `json:"-"`
+	IsStored bool   `json:"-"`
+	// Table is the newest definition of the key's table; nil if the stores have none.
+	Table *tidb.TableInfo `json:"-"`
 }
 
 // Row is a value, decoded with the newest definition of its table.
@@ -113,26 +119,23 @@ func ListReadings(text string) (keys [][]byte, _ error) {
 	return slices.CompactFunc(keys, bytes.Equal), describe.CheckComplete(key)
 }
 
-// ChooseStored returns the first of some keys that any replica has records of, or else the last.
-func ChooseStored(ctx context.Context, c *cluster.Cluster, keys [][]byte) (user []byte,
-	isStored bool, _ error) {
-	for _, user = range keys {
-		replicas, err := c.ReadReplicas(ctx, user)
-		hasRecords := func(r cluster.KeyReplica) bool { return !r.Empty() }
-		if isStored = slices.ContainsFunc(replicas, hasRecords); isStored || err != nil {
-			return user, isStored, err
+// ExplainKey reads the first of some user keys that any replica has records of, or else the last.
+// limit is that of describe.KeyQuery. Attach must have been called for the stores.
+func ExplainKey(ctx context.Context, c *cluster.Cluster, keys [][]byte, limit int) (_ *Key,
+	err error) {
+	k := new(Key)
+	var replicas []cluster.KeyReplica
+	for _, k.User = range keys {
+		if replicas, err = c.ReadReplicas(ctx, k.User, limit); err != nil {
+			return nil, err
+		}
+		k.KeyReport = replicas[0].KeyReport
+		k.IsStored = slices.ContainsFunc(replicas,
+			func(r cluster.KeyReplica) bool { return !r.Empty() })
+		if k.IsStored {
+			break
 		}
 	}
-	return user, false, nil
-}
-
-// ExplainKey reads a user key on each replica. Attach must have been called for the stores.
-func ExplainKey(ctx context.Context, c *cluster.Cluster, user []byte) (*Key, error) {
-	replicas, err := c.ReadReplicas(ctx, user)
-	if err != nil {
-		return nil, err
-	}
-	k := &Key{KeyReport: replicas[0].KeyReport}
 	for _, r := range replicas {
 		compared := Replica{StoreID: r.On.StoreID, Dir: r.On.Dir(), Index: r.Index,
 			Agreement: compareReplicas(replicas[0], r)}
@@ -148,19 +151,38 @@ func ExplainKey(ctx context.Context, c *cluster.Cluster, user []byte) (*Key, err
 	if id == 0 {
 		return k, nil
 	}
-	var stores []rpc.Client
-	for _, m := range c.Members {
-		stores = append(stores, m)
-	}
-	x, err := collectSchema(ctx, stores, schemaQuery{keyspacePrefix(&k.KeyDecoded), id, id})
+	x, err := collectSchema(ctx, clientsOf(c),
+		schemaQuery{Prefix: keyspacePrefix(&k.KeyDecoded), First: id, Last: id})
 	if err != nil {
 		return nil, err
 	}
 	x.name(&k.KeyDecoded)
 	if info, err := tidb.ParseTableInfo(x.Tables[id].Definition); err == nil {
-		k.decodeValues(info, user)
+		k.Table = info
+		k.decodeValues(info, k.User)
 	}
 	return k, nil
+}
+
+// CheckPossible fails if the definition of the key's table allows no such key.
+func (k *Key) CheckPossible() error {
+	if k.Table == nil {
+		return nil
+	}
+	why := k.Table.CheckKey(k.User)
+	if why == nil {
+		return nil
+	}
+	return &errs.Error{Class: errs.ErrUsage, Op: "mvcc", Advice: adviseRowName(k.Table),
+		Reason: fmt.Sprintf("%s cannot have the key %s: %v", k.KeyDecoded.SQLName(),
+			describe.DescribeInput(k.User), why)}
+}
+
+func clientsOf(c *cluster.Cluster) (stores []rpc.Client) {
+	for _, m := range c.Members {
+		stores = append(stores, m)
+	}
+	return stores
 }
 
 func (k *Key) judgeLocks(ctx context.Context, c *cluster.Cluster, locks []describe.LockView) error {
@@ -195,8 +217,7 @@ func compareReplicas(a, b cluster.KeyReplica) Agreement {
 		return Different
 	case !isVisibleEqual:
 		return OtherIndex
-	case !reflect.DeepEqual(a.Writes, b.Writes) || !slices.EqualFunc(a.Values, b.Values,
-		func(x, y describe.ValueView) bool { return x.Value == y.Value }):
+	case a.Total.Digest != b.Total.Digest:
 		return OlderVersions
 	}
 	return Equal

@@ -10,6 +10,7 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -45,13 +46,16 @@ type table struct {
 	Indexes         map[int64]string
 	UnsignedHandle  bool
 	CommitTS        mvcc.TS
-	Definition      []byte // only if the query is for one id
+	Definition      []byte // only if the query is for one id or a name
 }
 
 // schemaQuery asks for the tables and partitions with the ids from First to Last.
 type schemaQuery struct {
 	Prefix      []byte // of the keyspace
 	First, Last int64
+	// Name is db.table in lower case. If it is set, the query asks instead for the tables with that
+	// name in any database, because another store may have the names of the databases.
+	Name string
 }
 
 var askSchema = rpc.New("forensics/schema", (*Store).readSchema).Checked(rpc.NotNil)
@@ -94,6 +98,13 @@ func (s *Store) readSchema(ctx context.Context, q schemaQuery) (*schema, error) 
 }
 
 func (x *schema) add(t catalog.Table, commitTS mvcc.TS, q schemaQuery) error {
+	if q.Name != "" {
+		o, err := t.Outline()
+		if err != nil || !strings.HasSuffix(q.Name, "."+strings.ToLower(o.Name)) {
+			return err
+		}
+		q.First, q.Last = t.ID, t.ID
+	}
 	parts, err := t.Parts()
 	parts = slices.DeleteFunc(append(parts, catalog.Part{ID: t.ID}),
 		func(p catalog.Part) bool { return p.ID < q.First || p.ID > q.Last })
@@ -156,7 +167,8 @@ func (s *Store) Name(ctx context.Context, k *mvcc.KeyInfo) {
 	prefix := keyspacePrefix(k)
 	if s.schemas[string(prefix)] == nil {
 		// The only error is an interruption, which the caller's own reads will meet.
-		s.schemas[string(prefix)], _ = s.readSchema(ctx, schemaQuery{prefix, 1, math.MaxInt64})
+		s.schemas[string(prefix)], _ = s.readSchema(ctx,
+			schemaQuery{Prefix: prefix, First: 1, Last: math.MaxInt64})
 	}
 	s.schemas[string(prefix)].name(k)
 }

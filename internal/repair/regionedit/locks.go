@@ -97,7 +97,8 @@ func readLocks(ctx context.Context, stores []rpc.Client, keys []string,
 }
 
 func readLock(ctx context.Context, c *cluster.Cluster, dir string, user []byte) (keyLock, error) {
-	replicas, err := c.ReadReplicas(ctx, user)
+	const versions = 1 // only the locks matter
+	replicas, err := c.ReadReplicas(ctx, user, versions)
 	own := slices.IndexFunc(replicas, func(r cluster.KeyReplica) bool { return r.On.Dir() == dir })
 	if err != nil || own < 0 {
 		return keyLock{}, err
