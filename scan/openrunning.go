@@ -78,7 +78,8 @@ func withStopAdvice(dir string, err error) error {
 		return err
 	}
 	return &errs.Error{Class: errs.ErrCorrupt, Op: "read the running store", Path: dir,
-		Err: err, Advice: hint.Say("stop TiKV, and then: `check %D`", dir)}
+		Err:    err,
+		Advice: hint.Say("only while all other stores run, stop TiKV, and then: `check %D`", dir)}
 }
 
 // openFrozen takes a new snapshot of the files of a running store, and opens the store from it.

@@ -236,7 +236,8 @@ func (osFS) LockFile(name string, kind LockKind, mode LockMode) (io.Closer, erro
 	e := &errs.Error{Class: errs.ErrInUse, Op: "lock", Path: name,
 		Reason: "another process holds the lock",
 		Advice: hint.Words("stop tikv-server and any other tool on this directory, then run " +
-			"the command again; if tikv-server does not stop, kill -9 is safe")}
+			"the command again; if tikv-server does not stop, kill -9 is safe; if the cluster " +
+			"serves, stop a store only while all others run")}
 	pid := lockHolder(f, kind, mode)
 	if pid != 0 {
 		e.Reason = fmt.Sprintf("process %d%s holds the lock", pid, processName(pid))

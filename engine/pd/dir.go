@@ -134,8 +134,8 @@ func LockAs(fs fsys.FS, dir string, mode fsys.LockMode) (*fsys.Held, error) {
 	if there {
 		c, err := fs.LockFile(path, fsys.Flock, mode)
 		if lockErr, ok := errors.AsType[*errs.Error](err); ok && lockErr.Class == errs.ErrInUse {
-			lockErr.Advice = hint.Words(
-				"stop pd-server on this directory, then run the command again")
+			lockErr.Advice = hint.Words("stop pd-server on this directory, then run the command " +
+				"again; if the cluster serves, keep a majority of the PD members running")
 		}
 		if err != nil {
 			return nil, errors.Join(err, l.Close())

@@ -55,9 +55,6 @@ func (o otherStores) Connect() []rpc.Client {
 }
 
 func (o otherStores) ReadPD(ctx context.Context) pdstate.ClusterState {
-	if c := o.c; c.systemd != nil { // a command for one store has not asked whether PD runs
-		c.systemd.AskUnits(ctx, c.Remaining(deploy.PD))
-		c.livePD = nil
-	}
+	o.c.findRunningMembers(ctx)
 	return o.c.ReadPDSummary(ctx)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // This file asks PD: its running leader, or the directories of its members.
@@ -121,6 +122,27 @@ func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate
 		return pdstate.ClusterState{}
 	}
 	return pd.Evidence.ClusterState
+}
+
+// findRunningMembers prepares askRunningPD for a command that has not asked whether PD runs. It
+// does not wait for a host that has been silent.
+func (c *Cluster) findRunningMembers(ctx context.Context) {
+	if c.systemd == nil {
+		return
+	}
+	silent := c.States.In(nodestate.Silent)
+	c.systemd.AskUnits(ctx, c.Remaining(deploy.PD).Where(
+		func(n deploy.Node) bool { return len(silent.Named(n.Host)) == 0 }))
+	c.livePD = nil
+}
+
+// AskSafePoint returns the GC safe point of the running PD; 0 if it is unknown. c may be nil.
+func (c *Cluster) AskSafePoint(ctx context.Context) mvcc.TS {
+	if c == nil {
+		return 0
+	}
+	c.findRunningMembers(ctx)
+	return c.askRunningPD(ctx).GCSafePoint
 }
 
 // askRunningPD asks PD over the network, and caches the answer for the run. The answer is empty,

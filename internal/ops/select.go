@@ -81,6 +81,9 @@ func (c *Cluster) selectNodes(ctx context.Context) error {
 	if c.IsPlainCheck() {
 		c.leaveOutGone()
 	}
+	if c.request.Command == "region" && len(nodes.Without(c.LeftOut).Without(c.GoneStores())) > 0 {
+		c.LeftOut = append(c.LeftOut, c.GoneStores()...) // it tells which quorums they cost
+	}
 	c.ArgNodes, c.pdFlagNodes = nodes.Without(c.LeftOut), pdNodes.Without(c.LeftOut)
 	if c.request.Command == "status" { // it shows the nodes that answer, and names the others
 		return nil

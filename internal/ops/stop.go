@@ -61,7 +61,7 @@ func (c *Cluster) describeService(ctx context.Context) string {
 		return ""
 	case running == 0:
 		return "None of these stores serves. "
-	case len(c.State().Running.Of(deploy.PD)) == 0 && len(c.LeftOut.Of(deploy.PD)) > 0:
+	case c.seesNoMember():
 		return "No PD member is reachable. If the excluded members are running, the cluster MAY " +
 			"STILL SERVE. "
 	case !c.hasPDLeader(ctx):
@@ -70,6 +70,11 @@ func (c *Cluster) describeService(ctx context.Context) string {
 		return fmt.Sprintf("The cluster MAY STILL SERVE: PD and %d of %d stores run. ", running, all)
 	}
 	return "The cluster STILL SERVES. "
+}
+
+// seesNoMember tells whether only the members of PD that are left out may be running.
+func (c *Cluster) seesNoMember() bool {
+	return len(c.State().Running.Of(deploy.PD)) == 0 && len(c.LeftOut.Of(deploy.PD)) > 0
 }
 
 // MayServe tells whether a stop may cause an outage.

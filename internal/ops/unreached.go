@@ -88,7 +88,7 @@ func (c *Cluster) AdviseOn(ctx context.Context, class, err error) hint.Message {
 	case errors.Is(err, resume.ErrServing):
 	case errors.Is(class, errs.ErrInUse) && !errors.Is(err, errs.ErrOtherRun):
 		// The directory is in use, but not by another run of this tool: its server must stop.
-		return c.AdviseStop(c.scope())
+		return c.adviseStop(ctx)
 	case len(gone) == len(needed) && len(gone) > 0 && !c.IsEntire() && c.IsCheck():
 		return hint.Say("%s; if the data is lost, check all servers for the next steps: %s",
 			errs.Advice(err), c.Command("check"))

@@ -45,7 +45,7 @@ func (a *App) UseDeployment(ctx context.Context, t *ops.Cluster) {
 // describeGone returns the nodes that check goes on without, and the flags that declare them lost.
 func describeGone(ctx context.Context, t *ops.Cluster) recommend.Gone {
 	nodes := t.Nodes.Among(t.States.In(nodestate.Gone...)).Among(t.LeftOut)
-	if len(nodes) == 0 {
+	if len(nodes) == 0 || !t.IsCheck() {
 		return recommend.Gone{}
 	}
 	gone := recommend.Gone{Members: len(nodes.Of(deploy.PD)), Class: errs.ErrIO,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -82,9 +83,10 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	if err != nil {
 		return err
 	}
+	a.setQuorums(ctx, all)
 	var out []render.StoreRegions
 	var raftErr error
-	found, blockingStart := 0, 0
+	found, blockingStart, lacksQuorum := 0, 0, false
 	for i, r := range all {
 		one := render.StoreRegions{Dir: stores[i].Name, ClusterID: r.ClusterID, StoreID: r.StoreID,
 			Regions: r.Regions}
@@ -94,6 +96,7 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 			if r.Verdict.Starts == describe.StartsNo {
 				blockingStart++
 			}
+			lacksQuorum = lacksQuorum || r.LacksQuorum()
 		}
 		out = append(out, one)
 	}
@@ -115,6 +118,11 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 		return err
 	case raftErr != nil:
 		return raftErr
+	case missing && len(a.Nodes.Cluster.GoneStores()) > 0:
+		return &errs.Error{Class: errs.ErrIO, Op: "region",
+			Reason: "none of the stores that answer has such a region" + describeKeyOf(q),
+			Advice: hint.Say("it may be on %s; bring these stores back",
+				strings.Join(a.Nodes.Cluster.GoneStores().IDs(), ", "))}
 	case missing:
 		return &errs.Error{Class: errs.ErrUsage, Op: "region",
 			Reason: "none of these stores has such a region" + describeKeyOf(q),
@@ -124,8 +132,24 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 			Reason: fmt.Sprintf("TiKV would not start because of %d of %d regions", blockingStart,
 				found),
 			Advice: render.CheckCommandFor(out)})
+	case lacksQuorum:
+		return a.Told(&errs.Error{Class: errs.ErrProblems, Op: "region",
+			Reason: "a region has no quorum", Advice: render.CheckCommandFor(out)})
 	}
 	return nil
+}
+
+// setQuorums judges the regions of each cluster among the stores.
+func (a *App) setQuorums(ctx context.Context, all []datadir.RegionsRead) {
+	clusters := map[uint64][]describe.StoreRegions{}
+	for _, r := range all {
+		clusters[r.ClusterID] = append(clusters[r.ClusterID], r.StoreRegions)
+	}
+	for _, stores := range clusters {
+		describe.SetQuorums(stores, func(ids []uint64) (running, missing []uint64) {
+			return a.Nodes.Cluster.SortUnreadStores(ctx, ids)
+		})
+	}
 }
 
 func describeKeyOf(q describe.RegionQuery) string {

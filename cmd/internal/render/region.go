@@ -29,7 +29,7 @@ type replica struct {
 // urgency orders the rows: exceptions first, tombstones last.
 func (r replica) urgency() int {
 	switch {
-	case r.Verdict.Starts == describe.StartsNo:
+	case r.Verdict.Starts == describe.StartsNo, r.LacksQuorum():
 		return 3
 	case r.Verdict.Starts == describe.StartsTombstone:
 		return 0
@@ -44,6 +44,9 @@ func (r replica) notes() string {
 	notes := slices.DeleteFunc(slices.Clone(r.Flags), func(f string) bool {
 		return f == "unapplied" || f == "uncommitted" || f == "single-peer"
 	})
+	if r.LacksQuorum() {
+		notes = slices.Insert(notes, 0, "no-quorum")
+	}
 	if r.Verdict.Starts == describe.StartsNo {
 		notes = slices.Insert(notes, 0, "does-not-start")
 	}
@@ -96,7 +99,69 @@ func RegionsDoc(stores []StoreRegions, all, verbose bool) *term.Doc {
 		}
 	}
 	d.Gap()
-	return addRegionsVerdict(d, stores, rows)
+	quorums := groupByQuorum(rows)
+	SomeLines(d, len(quorumTexts), mapSlice(quorums, quorumGroup.String))
+	d.Gap()
+	return addRegionsVerdict(d, stores, rows, quorums)
+}
+
+// quorumGroup has the regions with one state of the quorum, and the stores of all their voters.
+type quorumGroup struct {
+	describe.Quorum
+	regions []uint64
+}
+
+var quorumTexts = map[describe.QuorumState]string{
+	describe.QuorumNo:         "No quorum",
+	describe.QuorumUnknown:    "Quorum unknown",
+	describe.QuorumAfterStart: "A quorum once TiKV runs",
+	describe.QuorumYes:        "A quorum",
+}
+
+// groupByQuorum returns the worst state first.
+func groupByQuorum(rows []replica) (groups []quorumGroup) {
+	for _, state := range []describe.QuorumState{describe.QuorumNo, describe.QuorumUnknown,
+		describe.QuorumAfterStart, describe.QuorumYes} {
+		g := quorumGroup{Quorum: describe.Quorum{State: state}}
+		for _, r := range rows {
+			if q := r.Quorum; q != nil && q.State == state {
+				g.regions = append(g.regions, r.RegionID)
+				g.Running = append(g.Running, q.Running...)
+				g.Stopped = append(g.Stopped, q.Stopped...)
+				g.Missing = append(g.Missing, q.Missing...)
+				g.Unknown = append(g.Unknown, q.Unknown...)
+			}
+		}
+		if g.regions != nil {
+			g.regions = sortedSet(g.regions)
+			groups = append(groups, g)
+		}
+	}
+	return groups
+}
+
+func sortedSet(ids []uint64) []uint64 { return slices.Compact(slices.Sorted(slices.Values(ids))) }
+
+func (g quorumGroup) subject() string {
+	if len(g.regions) == 1 {
+		return fmt.Sprint("region ", g.regions[0])
+	}
+	return humanize.Plural(len(g.regions), "region", "regions")
+}
+
+func (g quorumGroup) String() string {
+	var voters []string
+	add := func(state string, stores []uint64) {
+		if len(stores) > 0 {
+			voters = append(voters, state+": "+humanize.Stores(sortedSet(stores)))
+		}
+	}
+	add("missing", g.Missing)
+	add("not seen", g.Unknown)
+	add("stopped", g.Stopped)
+	add("running", g.Running)
+	return fmt.Sprintf("%s: %s. Voters %s", quorumTexts[g.State], g.subject(),
+		cmp.Or(strings.Join(voters, "; "), "do not exist"))
 }
 
 func addRegionTable(d *term.Doc, rows []replica, verbose bool) {
@@ -149,7 +214,8 @@ func addVersions(d *term.Doc, r replica) {
 	}
 }
 
-func addRegionsVerdict(d *term.Doc, stores []StoreRegions, rows []replica) *term.Doc {
+func addRegionsVerdict(d *term.Doc, stores []StoreRegions, rows []replica,
+	quorums []quorumGroup) *term.Doc {
 	starts := map[string]int{}
 	for _, r := range rows {
 		starts[r.Verdict.Starts]++
@@ -167,6 +233,10 @@ func addRegionsVerdict(d *term.Doc, stores []StoreRegions, rows []replica) *term
 		Steps(d.Section("Next"), CheckCommandFor(stores))
 		d.Gap()
 		d.Verdict(term.Failed, "Result: TiKV would not start because of %s.", of(describe.StartsNo))
+	case len(quorums) > 0 && quorums[0].State == describe.QuorumNo:
+		Steps(d.Section("Next"), CheckCommandFor(stores))
+		d.Gap()
+		d.Verdict(term.Failed, "Result: no quorum for %s.", quorums[0].subject())
 	case starts[describe.StartsUnknown] > 0:
 		d.Verdict(term.Failed, "Result: unknown for %s, because the raft store cannot be read.",
 			of(describe.StartsUnknown))

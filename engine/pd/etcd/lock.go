@@ -24,7 +24,8 @@ func Lock(fs fsys.FS, memberDir string, mode fsys.LockMode) (*fsys.Held, error) 
 		if err != nil {
 			if e, ok := errors.AsType[*errs.Error](err); ok && e.Class == errs.ErrInUse {
 				e.Advice = hint.Words("stop pd-server (and any etcd tool) on this directory, " +
-					"then run the command again")
+					"then run the command again; if the cluster serves, keep a majority of the " +
+					"PD members running")
 			}
 			return errors.Join(err, l.Close())
 		}

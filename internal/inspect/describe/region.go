@@ -37,6 +37,8 @@ type RegionInfo struct {
 	// Regions leaves these unset. Bytes is the approximate size of a live region in the files.
 	Bytes    *uint64         `json:"approximate_bytes,omitempty"`
 	Versions *RegionVersions `json:"mvcc,omitempty"`
+	// Quorum is set by SetQuorums, for a live replica.
+	Quorum *Quorum `json:"quorum,omitempty"`
 }
 
 // RegionVersions counts the write records of a region. An index entry counts as a row.

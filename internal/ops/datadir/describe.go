@@ -47,9 +47,9 @@ func inspectOne(a job, _ context.Context, _ rpc.Empty) (*describe.Inspection, er
 }
 
 type RegionsRead struct {
-	ClusterID, StoreID uint64
-	Regions            []*describe.RegionInfo
-	RaftErr            *errs.Portable
+	describe.StoreRegions
+	ClusterID uint64
+	RaftErr   *errs.Portable
 }
 
 type RegionQuery struct {
@@ -76,7 +76,7 @@ func readRegions(a job, ctx context.Context, q RegionQuery) (r RegionsRead, err 
 	defer a.tellDamage(s)
 	a.local.Defer(s.Close) // it stays open for the names
 	store := explain.Attach(a.local, s)
-	r.ClusterID, r.StoreID = s.Ident.ClusterID, s.Ident.StoreID
+	r.ClusterID, r.StoreID, r.Runs = s.Ident.ClusterID, s.Ident.StoreID, !s.AsOf.IsZero()
 	if r.Regions, err = describe.Regions(s, q.RegionQuery); err != nil {
 		return r, err
 	}
@@ -93,5 +93,6 @@ var AskSpace = rpc.New("space", job.findSpace).Checked(rpc.NotNil)
 
 func (j job) findSpace(_ context.Context, safePoint mvcc.TS) (*diskusage.Report, error) {
 	return clean.FindSpace(j.FS, j.Dir,
-		diskusage.Options{Open: j.ScanOptions(), Estimate: true, SafePoint: safePoint})
+		diskusage.Options{Open: j.allowRunning(j.ScanOptions()), Estimate: true,
+			SafePoint: safePoint})
 }

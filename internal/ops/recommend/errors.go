@@ -21,9 +21,7 @@ import (
 func (c *recommender) nextWithoutRecover(errors []problem.Problem) NextAction {
 	// A running store needs mend.
 	if i := slices.IndexFunc(c.Stores, runsWithDamagedFiles); i >= 0 {
-		return do(Other, "handle one store at a time: stop its TiKV, and check it for the command "+
-			"that repairs it", c.command("check", nil, []string{c.Stores[i].Dir})).
-			given(c.adviseLookIn()).covering(isCuredByMend)
+		return c.nextForRunningStore(c.Stores[i]).given(c.adviseLookIn()).covering(isCuredByMend)
 	}
 	// The damage is too much even for recover.
 	if r := c.recovery; r != nil && r.Fails() && errs.Unreadable(r.Err) {
@@ -157,4 +155,22 @@ func (c *recommender) explainErrorsThatAllowStart() (hint.Message, []problem.Pro
 			"recover would change nothing")
 	}
 	return why, errors
+}
+
+// nextForRunningStore advises the stop of a damaged store, unless that could cost a quorum.
+func (c *recommender) nextForRunningStore(damaged *check.CheckResult) NextAction {
+	down := slices.DeleteFunc(slices.Clone(c.StoreDirs), func(dir string) bool {
+		return slices.ContainsFunc(c.Stores,
+			func(s *check.CheckResult) bool { return s.Running && s.Dir == dir })
+	})
+	if t := c.Nodes.Cluster; t != nil {
+		down = slices.Concat(down, t.UnseenStores().IDs(), c.rehearser.FindStoppedOthers())
+	}
+	if len(down) > 0 {
+		return do(Other, "do not stop "+damaged.Dir+" yet: regions may lose their quorum, because "+
+			"TiKV is not known to run on "+SomeDirs(down)+". Once it runs there, check again",
+			c.command("check", literal("--checksums"), []string{damaged.Dir}))
+	}
+	return do(Other, "handle one store at a time, while all others run: stop its TiKV, and check "+
+		"it for the command that repairs it", c.command("check", nil, []string{damaged.Dir}))
 }
