@@ -16,7 +16,7 @@ import (
 func newThreeHosts(t *testing.T, s screens.LostSite) prod {
 	stopped := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(stopped.Close)
-	p := prod{newTwoSides(t, s.Fixture), t, t.TempDir(), []string{"h2", "h3"}}
+	p := prod{newTwoSides(t, s.Fixture), t, t.TempDir(), []string{"h2", "h3"}, nil}
 	t.Setenv("TIUP_HOME", "/tiup")
 	t.Setenv("PATH", p.bin)
 	p.program("tiup", "")

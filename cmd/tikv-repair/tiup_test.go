@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
@@ -34,10 +36,12 @@ type prod struct {
 	t    *testing.T
 	bin  string   // has tiup and systemctl
 	down []string // the hosts that are silent
+	// running are the stores whose locks TiKV holds.
+	running []string
 }
 
 func newProd(t *testing.T, pdURL string) prod {
-	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir(), []string{"h3"}}
+	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir(), []string{"h3"}, nil}
 	t.Setenv("TIUP_HOME", "/tiup")
 	t.Setenv("PATH", p.bin)
 	p.program("tiup", `echo "$*" >> "$0.log"`)
@@ -90,7 +94,15 @@ func (p prod) ran() string {
 func (p prod) want(status int, line string, texts ...string) (string, []string) {
 	p.t.Helper()
 	var out strings.Builder
-	e := p.env(&hosts.Net{Down: p.down}, &out, "")
+	network := &hosts.Net{Down: p.down}
+	e := p.env(network, &out, "")
+	network.Far = func(_ transport.Address, pipes io.ReadWriteCloser) {
+		far := memEnv(p.far, nil, nil)
+		if p.running != nil {
+			far.FS = storesInUse{far.FS, p.running}
+		}
+		term.ServeFar(context.Background(), far, addCommands, pipes)
+	}
 	var mu sync.Mutex
 	var tried []string
 	link := e.Remote.Link

@@ -83,12 +83,16 @@ func TestTiupStopsOnlyForAPersonOrANamedProblem(t *testing.T) {
 	}
 }
 
-// storesInUse is a file system in which TiKV holds the locks of all stores.
-type storesInUse struct{ fsys.FS }
+// storesInUse is a file system in which TiKV holds the locks of some stores.
+type storesInUse struct {
+	fsys.FS
+	prefixes []string // of their directories
+}
 
 func (fs storesInUse) LockFile(name string, kind fsys.LockKind, mode fsys.LockMode) (
 	io.Closer, error) {
-	if strings.HasPrefix(name, "/store") && mode != fsys.LockProbe {
+	isBelow := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	if slices.ContainsFunc(fs.prefixes, isBelow) && mode != fsys.LockProbe {
 		return nil, &errs.Error{Class: errs.ErrInUse, Op: "lock", Path: name}
 	}
 	return fs.FS.LockFile(name, kind, mode)
@@ -107,7 +111,7 @@ func TestTiupOffersQuickOnceWhileSurvivorsRun(t *testing.T) {
 	e := p.env(network, &out, "")
 	network.Far = func(_ transport.Address, pipes io.ReadWriteCloser) {
 		far := memEnv(p.far, nil, nil)
-		far.FS = storesInUse{far.FS}
+		far.FS = storesInUse{far.FS, []string{"/store"}}
 		term.ServeFar(t.Context(), far, addCommands, pipes)
 	}
 	e.Patience = time.Nanosecond

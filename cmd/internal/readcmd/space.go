@@ -28,6 +28,8 @@ func (a *App) printSpace(dirs []string) error {
 	}
 	if pdReport != nil && pdReport.SafePointKnown {
 		safePoint = pdReport.SafePoint.TS
+	} else if pdReport == nil {
+		safePoint = a.Nodes.Cluster.AskSafePoint(a.Root.Context())
 	}
 	reports, err := datadir.AskSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint,
 		nil)
@@ -46,7 +48,7 @@ func (a *App) printSpace(dirs []string) error {
 	for _, r := range reports {
 		total += r.Bytes
 		d.Append(SpaceDoc(r))
-		if r.Bytes > 0 {
+		if r.Bytes > 0 && !r.Running {
 			d.Next("To delete these files: `clean --space %D`", r.Dir)
 		}
 		for _, backup := range r.Backups {
@@ -58,17 +60,7 @@ func (a *App) printSpace(dirs []string) error {
 				humanize.Bytes(uint64(backup.Bytes)),
 				neededBy, backup.Advice)
 		}
-		// Deleted are the bytes of deletions, and Old those of superseded versions below the safe
-		// point. Kept are those of the other superseded versions.
-		if c := r.Compaction; c != nil && c.Deleted+c.Old > 0 {
-			d.Line("Estimate: when TiKV runs again, compactions free about %s.",
-				humanize.Bytes(uint64(c.Deleted+c.Old)))
-			d.Line("To start them: tikv-ctl --host HOST:PORT compact --bottommost force " +
-				"-c write, and then -c default.")
-		}
-		if r.Compaction != nil && len(pdDirs) == 0 {
-			d.Line("To estimate the space of old versions, pass the directory of PD, too.")
-		}
+		addEstimates(&d, r, pdReport != nil)
 		// A stalled GC is worth a word only if a store has versions that GC could delete.
 		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
 			showStalledGC, r.GC = true, &stalled[0]
@@ -86,6 +78,37 @@ func (a *App) printSpace(dirs []string) error {
 	d.Result(term.Unmarked, "Result: %s can be deleted without harm.",
 		humanize.Bytes(uint64(total)))
 	return a.OutputDoc(diskusage.Reports(reports), &d)
+}
+
+// addEstimates says how much of a store's data TiKV frees by itself. hasPD tells that the
+// directories of PD were read.
+func addEstimates(d *term.Doc, r *diskusage.Report, hasPD bool) {
+	c := r.Compaction
+	if c == nil {
+		return
+	}
+	when := "when TiKV runs again, "
+	if r.Running {
+		when = ""
+		d.Line("The database has %s, without Titan's blob files.", humanize.Bytes(uint64(c.Total)))
+	}
+	if c.Deleted+c.Old > 0 {
+		d.Line("Estimate: %scompactions free about %s.", when,
+			humanize.Bytes(uint64(c.Deleted+c.Old)))
+		d.Line("To start them: tikv-ctl --host HOST:PORT compact --bottommost force " +
+			"-c write, and then -c default.")
+	}
+	switch {
+	case hasPD:
+	case c.SafePoint != 0: // a running PD has told it
+		d.Line("Estimate: old versions after the GC safe point, %s, take about %s.",
+			c.SafePoint.RFC3339(), humanize.Bytes(uint64(c.Kept)))
+	case r.Running:
+		d.Line("Estimate: old versions take about %s. The GC safe point is unknown.",
+			humanize.Bytes(uint64(c.Kept)))
+	default:
+		d.Line("To estimate the space of old versions, pass the directory of PD, too.")
+	}
 }
 
 // findSpaceOfPD returns the disks of some members. The entire cluster of a deployment has no

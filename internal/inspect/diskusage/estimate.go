@@ -11,6 +11,8 @@ import (
 // Compaction estimates how many bytes compactions free after TiKV has started. Deleted comes from
 // the properties of the SSTs, and the other numbers from a sample of the write records.
 type Compaction struct {
+	// Total is the size of the SSTs and of the write-ahead logs, without Titan's blob files.
+	Total   int64 `json:"total_bytes"`
 	Deleted int64 `json:"deleted_bytes"` // deletions among the records
 	// Old are the versions that no reader at the GC safe point needs; 0 without a safe point.
 	Old       int64   `json:"old_version_bytes"`
@@ -35,6 +37,7 @@ func estimate(s *scan.Store, safePoint mvcc.TS) (*Compaction, error) {
 			return nil, err
 		}
 		size := s.SSTBytes(name) + s.DB.CF(name).Log().Bytes() - deleted
+		c.Total += size + deleted
 		c.Deleted += deleted
 		c.Old += shares[name].scale(old, size)
 		c.Kept += shares[name].scale(kept, size)

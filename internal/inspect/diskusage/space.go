@@ -83,6 +83,8 @@ type Report struct {
 	Disks   []*Disk  `json:"disks"`
 	Groups  []*Group `json:"groups"`
 	Backups []Backup `json:"backups"`
+	// Running: TiKV runs on the store.
+	Running bool `json:"running,omitempty"`
 	// Skipped is the reason why most kinds of files were not looked for; empty: all were.
 	Skipped string `json:"skipped,omitempty"`
 	// Kept are SSTs that the database does not use, but that have the only copy of rows.
@@ -99,6 +101,8 @@ type Options struct {
 	// Estimate sets Report.Compaction. SafePoint is the GC safe point for it; 0: unknown.
 	Estimate  bool
 	SafePoint mvcc.TS
+	// IsRunning: TiKV has the lock of the store. Open.Running must be set.
+	IsRunning bool
 }
 
 // finder is the state of one Find.
@@ -111,9 +115,10 @@ type finder struct {
 	used map[string]bool
 }
 
-// Find lists the files that can be deleted. The caller must have locked the store.
+// Find lists the files that can be deleted. The caller or TiKV must have locked the store.
 //
-// If a repair is unfinished, or the store is damaged, Find lists only files that contain no data.
+// If TiKV runs, a repair is unfinished, or the store is damaged, Find lists only files that contain
+// no data.
 func Find(fs fsys.FS, l *engine.Layout, o Options) (*Report, error) {
 	f := &finder{fs: fs, l: l, used: map[string]bool{}, r: &Report{Dir: l.Dir, Disks: []*Disk{},
 		Groups: []*Group{}, Backups: []Backup{}}}
@@ -133,6 +138,10 @@ func Find(fs fsys.FS, l *engine.Layout, o Options) (*Report, error) {
 		return nil, err
 	}
 	switch {
+	case o.IsRunning:
+		if err := f.estimateRunning(o); err != nil {
+			return nil, err
+		}
 	case f.r.Skipped != "": // addBackups has met an unreadable journal
 	case unfinished != "":
 		f.r.Skipped = "repair " + unfinished + " is unfinished and may need the other files"
@@ -320,6 +329,20 @@ func (f *finder) addDataFiles(o Options) error {
 	if err != nil || !o.Estimate {
 		return err
 	}
+	f.r.Compaction, err = estimate(s, o.SafePoint)
+	return err
+}
+
+// estimateRunning adds the estimates of a running store. It lists no file: an SST outside of the
+// MANIFEST may be the output of a compaction, and a snapshot may be on its way.
+func (f *finder) estimateRunning(o Options) error {
+	f.r.Running, f.r.Skipped = true, "TiKV is running, and may need the other files"
+	o.Open.NoRaft = true
+	s, err := scan.Open(f.fs, f.l.Dir, o.Open)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
 	f.r.Compaction, err = estimate(s, o.SafePoint)
 	return err
 }

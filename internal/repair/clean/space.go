@@ -100,9 +100,16 @@ func deleteGroup(fs fsys.FS, g *diskusage.Group) error {
 	return fsys.SyncDir(fs, g.Dir)
 }
 
-// FindSpace lists the files of a store that can be deleted. It writes nothing.
+// FindSpace lists the files of a store that can be deleted. It writes nothing. With
+// o.Open.Running, TiKV may run on the store.
 func FindSpace(fs fsys.FS, dir string, o diskusage.Options) (*diskusage.Report, error) {
 	l, locks, err := commit.LockStore(fs, dir, o.Open.Overrides, fsys.LockShared)
+	// A fence means that a repair is at work, and not TiKV.
+	if errors.Is(err, errs.ErrInUse) && !errors.Is(err, errs.ErrOtherRun) &&
+		o.Open.Running != nil && l != nil && !l.HasPanicMark {
+		o.IsRunning = true
+		return diskusage.Find(fs, l, o)
+	}
 	if err != nil {
 		return nil, err
 	}
