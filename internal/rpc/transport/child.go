@@ -32,7 +32,11 @@ type child struct {
 func startChild(rsh string) (*child, error) {
 	// Ctrl-C and a hangup reach all processes of the terminal. The trap makes rsh ignore them,
 	// because the far end still has to say in which state it leaves the store.
-	c := &child{cmd: exec.Command("/bin/sh", "-c", "trap '' INT HUP; exec "+rsh+" sh"),
+	ignored := "INT HUP"
+	if rsh == "" { // the far end itself would inherit the trap
+		ignored = "INT"
+	}
+	c := &child{cmd: exec.Command("/bin/sh", "-c", "trap '' "+ignored+"; exec "+rsh+" sh"),
 		ended: make(chan struct{})}
 	stdin, in, err := os.Pipe()
 	if err != nil {
