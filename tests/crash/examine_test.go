@@ -237,8 +237,8 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 		return
 	}
 	if err != nil {
-		// Without a backup (not yet made, or dropped) there is nothing to take back, and nothing
-		// may happen.
+		// Without a backup (not yet made, or dropped) there is nothing to take back. undo must
+		// delete the spilled rows, and nothing else.
 		ps, lerr := plans(mem)
 		whole := lerr == nil
 		for _, p := range ps {
@@ -248,7 +248,7 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 		if !whole || s.fenced || !errors.Is(err, errs.ErrPlanMismatch) {
 			w.fail(label, "%v", err)
 		}
-		if d := differ(n.all, s.all); d != "" {
+		if d := differ(n.all, withoutSpill(s.all)); d != "" {
 			w.fail(label, "a refused undo has written: %s", d)
 		}
 		return
