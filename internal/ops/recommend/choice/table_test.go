@@ -40,7 +40,8 @@ func TestRecommend(t *testing.T) {
 		"a few, and more":         {h, h + s, never, cost{3, 10}, cost{}, KeepAll, Consistent},
 		"a late third loss":       {0, h, 2 * s, cost{1, 7000}, cost{}, KeepAll, Short},
 		"that tears many":         {0, h, 2 * s, cost{201, 7000}, cost{200, 0}, Short, Short},
-		"both do":                 {0, h, 2 * s, cost{400, 7000}, cost{200, 0}, Consistent, Consistent},
+		"both do": {0, h, 2 * s, cost{400, 7000}, cost{200, 0},
+			Consistent, Consistent},
 	} {
 		o := report.Outage{Newest: end, Stopped: at(c.stopped), ConsistentTS: at(c.consistent),
 			ShortTS: at(c.short), LagIsProven: c.ofConsistent[0] > 0,
