@@ -102,7 +102,7 @@ func DescribeKey(user []byte, keyspaces bool) KeyInfo {
 	rest := user[1+keyspaceLen:]
 	var k KeyInfo
 	if user[0] == rawPrefixV2 {
-		k = KeyInfo{Kind: KeyRaw, Rest: fmt.Sprintf("%X", rest)}
+		k = KeyInfo{Kind: KeyRaw, Rest: Hex(rest)}
 	} else {
 		k = describe(rest, KeyTxn)
 	}
@@ -124,7 +124,7 @@ func describe(key []byte, fallbackKind string) KeyInfo {
 			}
 		}
 	}
-	return KeyInfo{Kind: fallbackKind, Rest: fmt.Sprintf("%X", key)}
+	return KeyInfo{Kind: fallbackKind, Rest: Hex(key)}
 }
 
 // describeTable decodes the bytes after the 't'. It returns false if they have no table id.
@@ -140,14 +140,14 @@ func describeTable(b []byte) (KeyInfo, bool) {
 		if b = b[2:]; len(b) == 8 {
 			k.Handle = new(decodeI64(b))
 		} else {
-			k.CommonHandle = fmt.Sprintf("%X", b)
+			k.CommonHandle = Hex(b)
 		}
 	case len(b) >= 2+8 && b[0] == '_' && b[1] == 'i':
 		k.Kind = KeyIndex
 		k.IndexID = decodeI64(b[2:])
-		k.IndexValues = fmt.Sprintf("%X", b[10:])
+		k.IndexValues = Hex(b[10:])
 	default:
-		k.Rest = fmt.Sprintf("%X", b)
+		k.Rest = Hex(b)
 	}
 	return k, true
 }
@@ -170,50 +170,57 @@ func describeMeta(b []byte) (KeyInfo, bool) {
 			rest = after
 		}
 	}
-	k.Rest = fmt.Sprintf("%X", rest)
+	k.Rest = Hex(rest)
 	return k, true
 }
 
 // String is short enough for a table cell: "table 70 row 100", "table 70 index 2", "meta DB:1
 // Table:70". A key that is not TiDB's is a quoted text if it looks like one, and else hex.
-func (k KeyInfo) String() string {
-	var b strings.Builder
+func (k KeyInfo) String() string { return string(k.Append(nil)) }
+
+// Append appends the text of String. Rows and index entries, which scan prints by the million, do
+// not go through package fmt.
+func (k *KeyInfo) Append(b []byte) []byte {
+	start := len(b)
 	if k.KeyspaceID != nil {
-		fmt.Fprintf(&b, "keyspace %d ", *k.KeyspaceID)
+		b = fmt.Appendf(b, "keyspace %d ", *k.KeyspaceID)
 	}
 	switch k.Kind {
 	case KeyRow:
-		fmt.Fprintf(&b, "table %d row ", k.TableID)
-		if k.UnsignedHandle != 0 {
-			b.WriteString(strconv.FormatUint(k.UnsignedHandle, 10))
-		} else if k.Handle != nil {
-			b.WriteString(strconv.FormatInt(*k.Handle, 10))
-		} else {
-			if strings.Trim(k.CommonHandle, "0123456789") == "" && k.CommonHandle >= "1" {
-				b.WriteString("0x") // it would look like an integer handle
-			}
-			b.WriteString(k.CommonHandle)
+		b = append(strconv.AppendInt(append(b, "table "...), k.TableID, 10), " row "...)
+		switch {
+		case k.UnsignedHandle != 0:
+			return strconv.AppendUint(b, k.UnsignedHandle, 10)
+		case k.Handle != nil:
+			return strconv.AppendInt(b, *k.Handle, 10)
+		case strings.Trim(k.CommonHandle, "0123456789") == "" && k.CommonHandle >= "1":
+			b = append(b, "0x"...) // it would look like an integer handle
 		}
-		return b.String()
+		return append(b, k.CommonHandle...)
 	case KeyIndex:
-		fmt.Fprintf(&b, "table %d index %d %s", k.TableID, k.IndexID, k.IndexValues)
+		b = append(strconv.AppendInt(append(b, "table "...), k.TableID, 10), " index "...)
+		b = strconv.AppendInt(b, k.IndexID, 10)
+		if k.IndexValues == "" {
+			return b
+		}
+		return append(append(b, ' '), k.IndexValues...)
 	case KeyTable:
-		fmt.Fprintf(&b, "table %d %s", k.TableID, k.Rest)
+		b = fmt.Appendf(b, "table %d %s", k.TableID, k.Rest)
 	case KeyMeta:
 		field := k.MetaField
 		if isPlainString := k.MetaType == "s" && k.Rest == ""; field == "" && !isPlainString {
 			field = "(" + k.MetaType + ")"
 		}
-		fmt.Fprintf(&b, "meta %s %s %s", k.MetaKey, field, k.Rest)
+		b = fmt.Appendf(b, "meta %s %s %s", k.MetaKey, field, k.Rest)
 	default:
 		if k.KeyspaceID != nil {
-			b.WriteString(k.Kind + " ")
+			b = append(b, k.Kind+" "...)
 		}
 		if rest, _ := hex.DecodeString(k.Rest); len(rest) > 0 || k.KeyspaceID == nil {
-			return b.String() + keyText(rest)
+			return append(b, keyText(rest)...)
 		}
 	}
-	return strings.Join(strings.Fields(b.String()), " ")
+	return append(b[:start], strings.Join(strings.Fields(string(b[start:])), " ")...)
 }
 
 // keyText quotes a key that looks like text, as "vol\xFDA\x02", and returns other keys in hex. A
@@ -241,7 +248,7 @@ func keyText(key []byte) string {
 		}
 	}
 	if !isText || looksLikeOtherKey.Match(key) {
-		return fmt.Sprintf("%X", key)
+		return Hex(key)
 	}
 	return string(append(text, '"'))
 }
@@ -264,7 +271,7 @@ func decodeI64(b []byte) int64 {
 func textOrHex(b []byte) string {
 	for _, c := range b {
 		if c <= ' ' || c > '~' {
-			return "0x" + fmt.Sprintf("%X", b)
+			return "0x" + Hex(b)
 		}
 	}
 	return string(b)

@@ -39,7 +39,11 @@ func (t TS) RFC3339() string {
 	if t == 0 {
 		return ""
 	}
-	return t.Time().Format("2006-01-02T15:04:05.000Z07:00")
+	// Package time has a fast path only for this layout, which has no milliseconds.
+	b := t.Time().AppendFormat(make([]byte, 0, 32), time.RFC3339)
+	ms := t.Physical() % 1000
+	return string(append(b[:len(b)-len("Z")], '.', '0'+byte(ms/100), '0'+byte(ms/10%10),
+		'0'+byte(ms%10), 'Z'))
 }
 
 // MarshalText makes JSON carry a TS as a decimal string: a JSON number would be rounded by most

@@ -2,11 +2,12 @@ package tidb
 
 import (
 	"cmp"
-	"encoding/binary"
 	"encoding/json"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // This file gives a row of a table its form in JSON, for diff and for receipts.
@@ -102,28 +103,5 @@ var isSpecial = func() (table [256]byte) {
 	return table
 }()
 
-// AppendJSONHex appends a JSON string with s in upper-case hex. Half of a deleted-rows file is hex,
-// so this converts four bytes at a time.
-func AppendJSONHex(b, s []byte) []byte {
-	from := len(b)
-	b = slices.Grow(b, 2*len(s)+len(`""`))[:from+2*len(s)+len(`""`)]
-	b[from], b[len(b)-1] = '"', '"'
-	out := b[from+1:]
-	for ; len(s) >= 4 && len(out) >= 8; s, out = s[4:], out[8:] {
-		binary.LittleEndian.PutUint64(out, uint64(hexDigits[s[0]])|uint64(hexDigits[s[1]])<<16|
-			uint64(hexDigits[s[2]])<<32|uint64(hexDigits[s[3]])<<48)
-	}
-	for i, c := range s {
-		binary.LittleEndian.PutUint16(out[2*i:], hexDigits[c])
-	}
-	return b
-}
-
-// hexDigits has the two digits of each byte, the first one in the lower half.
-var hexDigits = func() (table [256]uint16) {
-	const digits = "0123456789ABCDEF"
-	for c := range table {
-		table[c] = uint16(digits[c>>4]) | uint16(digits[c&15])<<8
-	}
-	return table
-}()
+// AppendJSONHex appends a JSON string with s in upper-case hex.
+func AppendJSONHex(b, s []byte) []byte { return append(mvcc.AppendHex(append(b, '"'), s), '"') }

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // Noun returns the form of a noun that fits a number. Both forms are written out, so that irregular
@@ -38,7 +40,7 @@ func Count[N int | int64 | uint64](n N, one, many string) string {
 }
 
 // Hex is the upper-case form that TiKV's logs and tikv-ctl print keys in.
-func Hex[B ~string | ~[]byte](b B) string { return fmt.Sprintf("%X", []byte(b)) }
+func Hex[B ~string | ~[]byte](b B) string { return mvcc.Hex([]byte(b)) }
 
 // IDs joins ids: "1, 4, 5".
 func IDs[ID int64 | uint64](ids []ID) string {

@@ -16,30 +16,52 @@ func escape(s string) string { return escapeExcept(s, "") }
 // notation of JSON, so that a JSON document keeps its meaning.
 func escapeExcept(s, kept string) string {
 	var b strings.Builder
-	done := 0 // s[:done] is in b
-	for i := 0; i < len(s); {
-		if ' ' <= s[i] && s[i] <= '~' { // nearly all of an output of gigabytes
-			i++
-			continue
+	for {
+		at, r, n := findUnwanted(s, kept)
+		if n == 0 {
+			break
 		}
-		r, n := utf8.DecodeRuneInString(s[i:])
+		b.WriteString(s[:at])
+		if r == utf8.RuneError || r < ' ' {
+			fmt.Fprintf(&b, `\x%02x`, s[at])
+		} else {
+			fmt.Fprintf(&b, `\u%04x`, r)
+		}
+		s = s[at+n:]
+	}
+	return b.String() + s
+}
+
+// findUnwanted returns the first character that escapeExcept replaces, with its offset and its
+// length. The length is 0 if there is none.
+func findUnwanted[S string | []byte](s S, kept string) (at int, r rune, n int) {
+	for ; at < len(s); at += n {
+		for at+8 <= len(s) && isPrintableASCII(s[at:at+8]) { // nearly all of an output of gigabytes
+			at += 8
+		}
+		for at < len(s) && ' ' <= s[at] && s[at] <= '~' {
+			at++
+		}
+		if at == len(s) {
+			break
+		}
+		r, n = utf8.DecodeRuneInString(string(s[at:min(at+utf8.UTFMax, len(s))]))
 		invalid := r == utf8.RuneError && n == 1
-		unwantedControl := hint.IsControl(r) && !strings.ContainsRune(kept, r)
-		if invalid || unwantedControl {
-			b.WriteString(s[done:i])
-			done = i + n
-			if invalid || r < ' ' {
-				fmt.Fprintf(&b, `\x%02x`, s[i])
-			} else {
-				fmt.Fprintf(&b, `\u%04x`, r)
-			}
+		if invalid || !strings.ContainsRune(kept, r) && hint.IsControl(r) {
+			return at, r, n
 		}
-		i += n
 	}
-	if done == 0 {
-		return s
-	}
-	return b.String() + s[done:]
+	return len(s), 0, 0
+}
+
+// isPrintableASCII tests eight bytes at once. A byte below ' ' gets its high bit from the
+// subtraction, and a byte above '~' has it before or after the addition.
+func isPrintableASCII[S string | []byte](s S) bool {
+	const ones = 0x0101010101010101
+	_ = s[7]
+	w := uint64(s[0]) | uint64(s[1])<<8 | uint64(s[2])<<16 | uint64(s[3])<<24 |
+		uint64(s[4])<<32 | uint64(s[5])<<40 | uint64(s[6])<<48 | uint64(s[7])<<56
+	return ((w-' '*ones)|(w+ones)|w)&(0x80*ones) == 0
 }
 
 // escaper escapes a stream, and keeps its lines and tabs. A write may end inside a character.
@@ -51,16 +73,22 @@ type escaper struct {
 func (f *escaper) escape(p []byte) []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	s := f.rest + string(p)
-	end := len(s)
-	for i := len(s) - 1; i >= max(len(s)-utf8.UTFMax, 0); i-- {
-		if utf8.RuneStart(s[i]) {
-			if !utf8.FullRuneInString(s[i:]) {
+	if f.rest != "" {
+		p = append([]byte(f.rest), p...)
+	}
+	end := len(p)
+	for i := len(p) - 1; i >= max(len(p)-utf8.UTFMax, 0); i-- {
+		if utf8.RuneStart(p[i]) {
+			if !utf8.FullRune(p[i:]) {
 				end = i
 			}
 			break
 		}
 	}
-	f.rest = s[end:]
-	return []byte(escapeExcept(s[:end], "\n\t"))
+	p, f.rest = p[:end], string(p[end:])
+	const kept = "\n\t"
+	if at, _, _ := findUnwanted(p, kept); at == len(p) {
+		return p
+	}
+	return []byte(escapeExcept(string(p), kept))
 }

@@ -230,7 +230,14 @@ func TestKeyForms(t *testing.T) {
 func records(t *testing.T, s *scan.Store, o describe.RawScanOptions) (out []*describe.RawRecord) {
 	t.Helper()
 	if err := describe.RawScan(context.Background(), s, o, func(r *describe.RawRecord) error {
-		out = append(out, r)
+		kept := *r
+		if r.KeyDecoded != nil {
+			kept.KeyDecoded = new(*r.KeyDecoded)
+		}
+		if r.Write != nil {
+			kept.Write = new(*r.Write)
+		}
+		out = append(out, &kept)
 		return nil
 	}); err != nil {
 		t.Fatal(err)

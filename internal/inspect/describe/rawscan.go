@@ -23,6 +23,9 @@ type RawScanOptions struct {
 	Limit        int64  // records; 0: all
 	// Physical includes every record in files and WALs, also hidden ones and tombstones.
 	Physical bool
+	// Brief, unless 0, saves the time for fields that a line of text does not show. Key and the
+	// StartTime of a Write stay empty, and its ShortValue has at most Brief bytes.
+	Brief int
 }
 
 // RawRecord is one record of a column family.
@@ -53,8 +56,8 @@ type PhysicalView struct {
 	Level  *int   `json:"level,omitempty"`
 }
 
-// RawScan calls fn for each record of a column family, in key order. If fn returns an error,
-// RawScan stops.
+// RawScan calls fn for each record of a column family, in key order. The record, its
+// KeyDecoded and its Write are valid only during the call. If fn returns an error, RawScan stops.
 func RawScan(ctx context.Context, s *scan.Store, o RawScanOptions,
 	fn func(*RawRecord) error) error {
 	cf := s.DB.CF(o.CF)
@@ -119,6 +122,11 @@ type rawScan struct {
 	ctx  context.Context
 	// emitted counts the records that were passed to fn.
 	emitted int64
+	// Each record reuses this memory.
+	record RawRecord
+	user   []byte
+	key    mvcc.KeyInfo
+	write  WriteView
 }
 
 func (c *rawScan) isAtLimit() bool { return c.o.Limit > 0 && c.emitted >= c.o.Limit }
@@ -177,7 +185,8 @@ func (c *rawScan) emit(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 		}
 	}
 	c.emitted++
-	r := &RawRecord{CF: c.o.CF, DBKey: humanize.Hex(key), Physical: p}
+	r := &c.record
+	*r = RawRecord{CF: c.o.CF, DBKey: humanize.Hex(key), Physical: p}
 	hasValue := kind == ikey.KindPut || kind == ikey.KindBlobIndex
 	if len(key) > 0 && key[0] != mvcc.DataPrefix {
 		c.decodeLocal(r, key, value, hasValue)
@@ -191,7 +200,11 @@ func (c *rawScan) emit(key []byte, kind ikey.Kind, value []byte, p *PhysicalView
 		}
 		return c.fn(r)
 	}
-	r.Key, r.KeyDecoded = humanize.Hex(user), new(mvcc.DescribeKey(user, c.s.HasRawV2()))
+	c.key = mvcc.DescribeKey(user, c.s.HasRawV2())
+	r.KeyDecoded = &c.key
+	if c.o.Brief == 0 {
+		r.Key = humanize.Hex(user)
+	}
 	c.decodeData(r, user, key, ts, kind, value, hasValue)
 	return c.fn(r)
 }
@@ -209,8 +222,8 @@ func (c *rawScan) decodeKey(key []byte) (user []byte, ts mvcc.TS, err error) {
 	if !ok {
 		return nil, 0, &errs.Error{Class: errs.ErrCorrupt, Op: "the key is not a transactional one"}
 	}
-	user, err = mvcc.UserKey(prefix)
-	return user, ts, err
+	c.user, err = mvcc.AppendUserKey(c.user[:0], prefix)
+	return c.user, ts, err
 }
 
 // decodeData sets r.Write, r.Locks or r.Value, depending on the column family. hasValue is false
@@ -225,7 +238,7 @@ func (c *rawScan) decodeData(r *RawRecord, user, key []byte, ts mvcc.TS, kind ik
 			*r.Value = readValue(c.s, key, kind, value, formOf(user, c.mode)).view()
 		}
 		if c.mode.Versioned() {
-			r.Value.StartTS, r.Value.StartTime = &ts, ts.RFC3339()
+			r.Value.StartTS, r.Value.StartTime = new(ts), ts.RFC3339()
 		}
 	case hasValue:
 		if v, err := c.s.Value(c.o.CF, kind, key, value); err != nil {
@@ -233,7 +246,8 @@ func (c *rawScan) decodeData(r *RawRecord, user, key []byte, ts mvcc.TS, kind ik
 		} else if c.o.CF == scan.CFLock {
 			r.Locks = viewLocks(user, v)
 		} else {
-			r.Write = new(viewWrite(ts, v))
+			c.write.fill(ts, v, c.o.Brief)
+			r.Write = &c.write
 		}
 	case c.o.CF == scan.CFWrite:
 		r.Write = &WriteView{CommitTS: ts, CommitTime: ts.RFC3339()}

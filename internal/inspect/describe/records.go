@@ -31,26 +31,37 @@ type WriteView struct {
 	Error string `json:"error,omitempty"`
 }
 
-func viewWrite(commit mvcc.TS, value []byte) WriteView {
-	v := WriteView{CommitTS: commit, CommitTime: commit.RFC3339()}
+func viewWrite(commit mvcc.TS, value []byte) (v WriteView) {
+	v.fill(commit, value, 0)
+	return v
+}
+
+// fill replaces v by the view of a record. For brief, see RawScanOptions.Brief.
+func (v *WriteView) fill(commit mvcc.TS, value []byte, brief int) {
+	*v = WriteView{CommitTS: commit, CommitTime: commit.RFC3339()}
 	w, err := mvcc.ParseWrite(value)
 	if err != nil {
 		v.Error, v.Raw = err.Error(), humanize.Hex(value)
-		return v
+		return
 	}
-	v.Type, v.StartTS, v.StartTime = mvcc.TypeName(w.Type), w.StartTS, w.StartTS.RFC3339()
+	v.Type, v.StartTS = mvcc.TypeName(w.Type), w.StartTS
+	shown := w.ShortValue
+	if brief > 0 {
+		shown = shown[:min(len(shown), brief)]
+	} else {
+		v.StartTime = w.StartTS.RFC3339()
+	}
 	v.Protected, v.OverlappedRollback, v.TxnSource, v.Unknown = w.Protected(), w.OverlappedRollback,
 		w.TxnSource, humanize.Hex(w.Tail)
 	if w.HasShortValue && !v.Protected {
-		v.ShortValue = new(humanize.Hex(w.ShortValue))
+		v.ShortValue = new(humanize.Hex(shown))
 	}
 	if w.HasGCFence {
-		v.GCFence, v.GCFenceTime = &w.GCFence, w.GCFence.RFC3339()
+		v.GCFence, v.GCFenceTime = new(w.GCFence), w.GCFence.RFC3339()
 	}
 	if w.LastChange.Known() {
-		v.LastChangeTS, v.VersionsToChange = &w.LastChange.TS, w.LastChange.Versions
+		v.LastChangeTS, v.VersionsToChange = new(w.LastChange.TS), w.LastChange.Versions
 	}
-	return v
 }
 
 // LockView is a lock in printable form.

@@ -94,11 +94,13 @@ var AskScan = rpc.NewStream("scan", rpc.Writes(openedStore.printRecords))
 func (a openedStore) printRecords(ctx context.Context, o *ScanArgs, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	emit := func(r *describe.RawRecord) error {
-		_, err := fmt.Fprintln(out, recordtext.Record(r))
+		_, err := out.Write(recordtext.AppendRecord(out.AvailableBuffer(), r))
 		return err
 	}
 	if o.JSON {
 		emit = jsonEach[describe.RawRecord](out, "[\n")
+	} else {
+		o.Brief = recordtext.ValueShown/2 + 1 // the last byte shows that the value continues
 	}
 	n, bad := 0, 0
 	scanErr := describe.RawScan(ctx, a.s, o.RawScanOptions, func(r *describe.RawRecord) error {
