@@ -81,7 +81,7 @@ func (s *Store) RegionHashesBy(ctx context.Context, t mvcc.TS, rule *HashRule,
 	if err != nil {
 		return nil, err
 	}
-	threads := s.Threads(runtime.GOMAXPROCS(0), CFWrite, CFDefault)
+	threads := runtime.GOMAXPROCS(0)
 	var mu sync.Mutex
 	out := map[uint64]RegionHash{}
 	g, ctx := fsys.NewGroup(ctx)
@@ -130,6 +130,7 @@ func (v *View) hashRegions(ctx context.Context, regions []Region, rule *HashRule
 	}
 	lower, _ := regions[0].Bounds()
 	_, upper := regions[len(regions)-1].Bounds()
+	defer v.Store.Reserve([]Span{{Start: lower, End: upper}}, CFWrite, CFDefault)()
 	rows, err := v.openRows(v.segments(lower, upper))
 	if err != nil {
 		return nil, err

@@ -52,6 +52,9 @@ type Options struct {
 	// Memory is how many bytes the records of the write-ahead logs may take. The other records go
 	// to the directory of Store.Spill. If there is none, or Memory is 0, there is no limit.
 	Memory int64
+	// Budget is shared with the other stores of the process. If it is nil, the store has its own.
+	// See NewBudget.
+	Budget *fsys.Budget
 	// Threads is how many threads may read the raft logs; 0 means 1.
 	Threads int
 	// TempDir is a directory that only this process uses. It is created when it is needed. Each
@@ -281,6 +284,7 @@ func (s *Store) open() error {
 
 // openDB opens the key-value database, or all tablets.
 func (s *Store) openDB(o rocks.Options) (err error) {
+	o.Budget = cmp.Or(s.options.Budget, NewBudget(s.options.Memory))
 	if !s.Layout.Tablets {
 		o.Logged, o.Rebuild.InfoLog = true, s.Layout.InfoLog
 		o.Repairs = func() ([]manifest.Replaced, error) {

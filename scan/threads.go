@@ -1,34 +1,59 @@
 package scan
 
 import (
+	"bytes"
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/engine/titan"
 )
 
-// sourceMemory is the approximate memory that a stream takes for each sorted part that it merges:
-// read-ahead, a decompressed block, and the keys of the block.
-const sourceMemory = 512 << 10
+// NewBudget returns the memory that all threads share for reading rows: half of a limit.
+func NewBudget(memory int64) *fsys.Budget { return fsys.NewBudget(memory / 2) }
 
-// Threads returns how many threads can stream the column families at the same time. Together they
-// may take half of the memory limit. The result is at most want and at least 1.
-func (s *Store) Threads(want int, cfs ...string) int {
-	if s.options.Memory <= 0 {
-		return want
+// Need is the memory of one thread that reads rows.
+type Need struct {
+	// Bytes is for its streams, and for a copy of the current row.
+	Bytes int64
+	// Row estimates the largest row.
+	Row int64
+}
+
+// NeedOf returns the memory for reading spans of some column families. Only the default column
+// family has large records, so only its SSTs are measured.
+func (s *Store) NeedOf(spans []Span, cfs ...string) (n Need) {
+	if s.DB.Budget == nil {
+		return n
 	}
-	// A stream merges one source for each SST of level 0, and one for each deeper level.
-	sources := 0
 	for _, name := range cfs {
-		for level, files := range s.DB.CF(name).Meta.Levels {
-			if level == 0 {
-				sources += len(files)
-			} else if len(files) > 0 {
-				sources++
+		for _, block := range s.DB.CF(name).LargestBlocks(spans, name == CFDefault) {
+			n.Bytes, n.Row = n.Bytes+sst.MemoryFor(block), max(n.Row, block)
+		}
+	}
+	if s.Titan != nil && slices.Contains(cfs, CFDefault) {
+		for _, f := range s.Titan.Large {
+			if f.MeanRecord() > n.Row && hasKeysOf(f, spans) {
+				n.Row = f.MeanRecord()
 			}
 		}
 	}
-	perThread := int64(max(1, sources) * sourceMemory)
-	affordable := int(s.options.Memory / 2 / perThread)
-	return max(1, min(want, affordable))
+	n.Bytes += 2 * n.Row // Titan holds a value as it is stored, and decompressed
+	return n
+}
+
+func hasKeysOf(f titan.File, spans []Span) bool {
+	return slices.ContainsFunc(spans, func(s Span) bool {
+		return bytes.Compare(f.Smallest, s.End) < 0 && bytes.Compare(s.Start, f.Largest) <= 0
+	})
+}
+
+// Reserve waits until the budget has the memory for reading spans of some column families. So large
+// rows are read by few threads at a time, and small rows by all. Until release, the caller must not
+// wait for another reader.
+func (s *Store) Reserve(spans []Span, cfs ...string) (release func()) {
+	return s.DB.Budget.Hold(s.NeedOf(spans, cfs...).Bytes)
 }
 
 // Memory returns the memory limit of the store in bytes; 0 means no limit.

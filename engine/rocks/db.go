@@ -45,6 +45,8 @@ type DB struct {
 	Unnamed int
 	// LastSeq is the largest sequence number in use, logs included.
 	LastSeq uint64
+	// Budget is Options.Budget.
+	Budget *fsys.Budget
 
 	// witness lets the replay notice a missing log that the MANIFEST does not track. Open sets it
 	// with Options.Logged, unless the version is rebuilt.
@@ -91,6 +93,8 @@ type CF struct {
 
 	// file number to []ikey.RangeDel, for the files whose range tombstones have been read
 	rangeDels sync.Map
+	// file number to the int64 of sst.Reader.LargestBlock, for the files that have been measured
+	largestBlocks sync.Map
 
 	headsMu sync.Mutex
 	// heads has a summary of the properties of each live table. It is nil until Heads or FindDamage

@@ -266,8 +266,11 @@ func (db *DB) FindDamage(threads int, good map[uint64]bool) (map[uint64]bool, er
 				if f.Size >= minDirect {
 					fs = fsys.ReadDirect(fs)
 				}
+				release := func() {}
+				defer func() { release() }()
 				found := checkTable(fs, db.TablePath(f.Number), cf.Meta.Name, f, nil,
 					func(r *sst.Reader) {
+						release = db.Budget.Hold(r.Memory())
 						b, dels := db.headOf(r)
 						mu.Lock()
 						defer mu.Unlock()

@@ -25,6 +25,8 @@ type Options struct {
 	// half of Spill.Limit, they are "spilled": moved there. Without a directory all records stay in
 	// memory.
 	Spill Spill
+	// Budget is the memory for the blocks of all threads that read SSTs. It may be nil.
+	Budget *fsys.Budget
 	// Stop is called regularly while the logs are replayed; its error ends the replay. It may be
 	// nil.
 	Stop func() error
@@ -79,7 +81,7 @@ type Options struct {
 func Open(fs fsys.FS, dir string, o Options) (*DB, error) {
 	db := &DB{FS: fs, Dir: dir, WALDir: o.WALDir, State: o.State, spill: o.Spill,
 		headProps: o.HeadProps, bound: o.Bound, stagedPath: o.TablePath,
-		joinedPaths: o.joinedPaths,
+		joinedPaths: o.joinedPaths, Budget: o.Budget,
 		// These families ingest no SSTs, so the logs may still have all records of a lost table.
 		walOnlyCFs: o.Rebuild.Written, familyOf: o.Rebuild.Family}
 	if o.Before != nil {

@@ -143,6 +143,7 @@ func (s *passSource) seekInBatch(user []byte) {
 
 // switchToFile closes the current file, and opens file i.
 func (s *passSource) switchToFile(i int, p *Pass) error {
+	previous := s.batch
 	if err := s.close(p); err != nil {
 		return err
 	}
@@ -151,6 +152,7 @@ func (s *passSource) switchToFile(i int, p *Pass) error {
 		return err
 	}
 	s.fileIndex, s.table, s.batch, s.pos, s.follow = i, t, t.r.NewBatches(), 0, nil
+	s.batch.Inherit(previous)
 	s.batch.Until = p.upper
 	if p.watch != nil && !s.ingested {
 		s.batch.Watch = p.watch(s.files[i], t.r)

@@ -261,6 +261,7 @@ func (c *selfCheck) checkFile(cf *CF, f LevelFile, deep bool) {
 	if !deep {
 		return
 	}
+	defer c.db.Budget.Hold(r.Memory())()
 	// readAll verifies the checksums of the data blocks.
 	if err := r.VerifyMetaChecksums(); err != nil {
 		c.violations = append(c.violations,

@@ -33,6 +33,16 @@ type File struct {
 	V3        bool // tag 14, which releases before 7.5.5 and 8.4 do not know
 }
 
+// MeanRecord estimates the mean size of the file's records after decompression. The MANIFEST has
+// only the stored size.
+func (f File) MeanRecord() int64 {
+	const usualExpansion, most = 3, 1 << 32
+	if f.Entries == 0 {
+		return 0
+	}
+	return int64(min(f.Size/f.Entries, most)) * usualExpansion
+}
+
 // Manifest is the state after all edits in titandb's MANIFEST.
 type Manifest struct {
 	Path       string

@@ -31,6 +31,8 @@ type Store struct {
 	// Missing are the live blob files that were not there at Open. FindDamage adds the damaged
 	// ones.
 	Missing []File
+	// Large are the blob files whose mean record had at least largeRecord bytes at Open.
+	Large []File
 	// Unnamed counts the blob files that the MANIFEST does not name. Titan deletes them.
 	Unnamed int
 	// ReadDamaged makes Get read files whose header or end is damaged. An index tells where each
@@ -46,6 +48,9 @@ type Store struct {
 	open map[uint64]*handle
 	lru  list.List // of *handle; least recently used at the back
 }
+
+// largeRecord is the size from which a record matters for the memory of its reader.
+const largeRecord = 256 << 10
 
 // handle is an open blob file. It is closed when it left the cache and nobody reads from it.
 type handle struct {
@@ -80,6 +85,9 @@ func Open(fs fsys.FS, dir string) (*Store, error) {
 	for _, f := range m.Sorted() {
 		if !there[blobName(f.Number)] {
 			s.Missing = append(s.Missing, f)
+		}
+		if f.MeanRecord() >= largeRecord {
+			s.Large = append(s.Large, f)
 		}
 		delete(there, blobName(f.Number))
 	}

@@ -140,7 +140,7 @@ func (a *App) checkDump(c *cluster.Cluster, t mvcc.TS, hasT bool) error {
 // the verdict.
 func (a *App) dumpPairs(ctx context.Context, c *export.Cluster, f export.Format) error {
 	o := export.Options{Format: f, Threads: a.Threads, Meter: new(scan.Meter),
-		ChunkSize: pairChunk}
+		ChunkSize: pairChunk, Memory: a.Opener.Memory}
 	stop := progress.Watch(a.FS, "dump", o.Meter).End
 	done, err := c.PrintPairs(ctx, o, a.Stdout, func(err error) {
 		a.PrintError(err)
@@ -212,7 +212,7 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 func (a *App) exportTables(ctx context.Context, c *export.Cluster, tables []*export.Table,
 	o *dumpOptions, meter *scan.Meter) ([]*export.Done, error) {
 	options := export.Options{Threads: a.Threads, Meter: meter, ChunkSize: chunkSize,
-		Format: export.Format(o.format), AllDatabases: len(o.tables) == 0}
+		Memory: a.Opener.Memory, Format: export.Format(o.format), AllDatabases: len(o.tables) == 0}
 	if err := c.Where(o.handles); err != nil { // limits c to these rows
 		return nil, term.Usagef(
 			"--where-handle is a range such as 100..200, 100.. or ..200: %v", err)

@@ -28,7 +28,9 @@ type Batches struct {
 
 	r   *Reader
 	buf *batchBuffers // from batchPool; nil after Close
-	blk int           // number of the loaded block, -1 if there is none
+	// large is buf after Close, if it is too large for the pool.
+	large *batchBuffers
+	blk   int // number of the loaded block, -1 if there is none
 	// ahead holds entire blocks of the file, from offset aheadOff on.
 	ahead    []byte
 	aheadOff uint64
@@ -416,6 +418,8 @@ func (b *Batches) Close() {
 	b.buf = nil
 	if cap(buf.ahead) <= maxPooled && cap(buf.dec) <= maxPooled && cap(buf.arena) <= maxPooled {
 		batchPool.Put(buf)
+	} else {
+		b.large = buf
 	}
 	b.Batch, b.ahead, b.last, b.block = Batch{}, nil, nil, block{}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 )
 
 // Verified counts what a check of the checksums has read. It does not include WALs and MANIFESTs:
@@ -44,7 +45,7 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 		for cf, f := range sstsOf(db, db.Names()...) {
 			tasks = append(tasks, task{int64(f.Size), func() error {
 				return c.reportFileDamage(db.TablePath(f.Number), cf.Meta.Name,
-					verifySST(cf, f, step))
+					verifySST(db, cf, f, step))
 			}})
 		}
 	}
@@ -52,6 +53,7 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 	if t := c.store.Titan; t != nil {
 		for _, f := range t.Manifest().Sorted() {
 			tasks = append(tasks, task{int64(f.Size), func() error {
+				defer c.store.DB.Budget.Hold(sst.MemoryFor(f.MeanRecord()))()
 				return c.verifyBlobFile(f.Number, step)
 			}})
 			c.result.Counts.BlobFiles++
@@ -93,11 +95,12 @@ func (c *checker) reportFileDamage(path, cf string, err error) error {
 }
 
 // verifySST verifies the checksums of one SST. step gets the numbers of bytes read.
-func verifySST(cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
+func verifySST(db *rocks.DB, cf *rocks.CF, f rocks.LevelFile, step func(n int) error) error {
 	r, done, err := cf.Table(f.FileMeta)
 	if err != nil {
 		return err
 	}
+	defer db.Budget.Hold(r.Memory())()
 	err = r.VerifySteps(step)
 	return errors.Join(err, done())
 }

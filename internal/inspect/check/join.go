@@ -67,7 +67,7 @@ func (c *checker) runFirstPass(ctx context.Context) (good map[uint64]bool, err e
 	c.options.Meter.Total.Add(reads.size)
 	j.shards = c.splitIntoShards(c.withoutPassed(j.spans, regions), mode)
 	g, gctx := fsys.NewGroup(ctx)
-	g.SetLimit(c.store.Threads(c.options.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
+	g.SetLimit(max(1, c.options.Threads))
 	for i, w := range j.shards {
 		w.reads = reads
 		g.Go(func() error {

@@ -31,7 +31,7 @@ func (c *checker) checkRecords(ctx context.Context) error {
 		mode = c.detectRawMode()
 	}
 	g, ctx := fsys.NewGroup(ctx)
-	g.SetLimit(c.store.Threads(c.options.Threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
+	g.SetLimit(max(1, c.options.Threads))
 	// To read the data only once, runFirstPass may have made these checks already, while it
 	// verified the SSTs. Report its results, and read only the spans that it could not check.
 	unchecked := c.submitFirstPass(mode)

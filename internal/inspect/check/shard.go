@@ -77,6 +77,11 @@ func (c *checker) newShard(spans []checkSpan, mode scan.RawMode) *shard {
 // run checks all spans.
 func (w *shard) run(ctx context.Context) error {
 	w.problems, w.countByName, w.sum = nil, map[string]uint64{}, summer{summing: w.checker.summing}
+	keys := make([]scan.Span, len(w.spans))
+	for i, span := range w.spans {
+		keys[i] = span.Span
+	}
+	defer w.store.Reserve(keys, scan.CFWrite, scan.CFDefault, scan.CFLock)()
 	defer w.close()
 	if err := w.open(); err != nil {
 		return err

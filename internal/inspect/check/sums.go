@@ -55,7 +55,7 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	spans = slices.DeleteFunc(spans, func(s checkSpan) bool { return !s.live })
 	shards := c.splitIntoShards(spans, mode)
 	g, ctx := fsys.NewGroup(ctx)
-	g.SetLimit(s.Threads(threads, scan.CFWrite, scan.CFDefault, scan.CFLock))
+	g.SetLimit(max(1, threads))
 	for _, w := range shards {
 		g.Go(func() error { return w.run(ctx) })
 	}

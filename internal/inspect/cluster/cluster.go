@@ -372,19 +372,6 @@ func scatter[A any](ctx context.Context, c *Cluster, chunks []Chunk,
 	return out, err
 }
 
-// Threads returns how many threads can read from all stores at the same time: at most want, and at
-// least 1. The stores of one host share its memory.
-func (c *Cluster) Threads(want int) int {
-	stores := map[string]int{}
-	for _, m := range c.Members {
-		stores[m.Host()]++
-	}
-	for _, m := range c.Members {
-		want = min(want, m.Readers/stores[m.Host()])
-	}
-	return max(1, want)
-}
-
 // Newest returns the newest commit of all stores. ok is false if damage may hide a newer one.
 func (c *Cluster) Newest() (t mvcc.TS, ok bool) {
 	ok = true

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -116,7 +115,7 @@ func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error
 	}
 	info := &Info{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
 		Raw: l.raw, AsOf: s.AsOf, Files: l.hashSSTList(), Tablets: s.Layout.Tablets,
-		Readers: s.Threads(math.MaxInt32, dataFamilies...), Encrypted: s.Layout.Encrypted}
+		Encrypted: s.Layout.Encrypted}
 	if info.Replicas, err = l.describeReplicas(ahead, q.FindBlank); err != nil {
 		return nil, err
 	}

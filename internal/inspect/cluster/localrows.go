@@ -254,7 +254,7 @@ func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
 		ph.Total.Add(p.Size)
 	}
 	g, ctx := fsys.NewGroup(ctx)
-	g.SetLimit(l.store.Threads(l.threads, dataFamilies...))
+	g.SetLimit(max(1, l.threads))
 	counts := make([][]counter, len(q.Spans))
 	for i, s := range q.Spans {
 		counts[i] = make([]counter, len(pieces[i]))
@@ -262,6 +262,7 @@ func (l *Local) count(ctx context.Context, q Query) ([]Tally, error) {
 			piece := Query{q.T, []Span{{Start: s.Start, End: p.Upper}}}
 			s.Start = p.Upper
 			g.Go(func() error {
+				defer l.store.Reserve(piece.Spans, dataFamilies...)()
 				err := l.read(ctx, piece, &counts[i][n])
 				ph.Rows.Add(counts[i][n].Rows)
 				return errors.Join(err, ph.Did(p.Size))

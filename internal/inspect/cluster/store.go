@@ -44,6 +44,7 @@ var (
 	askCut = rpc.New("read/cut", (*Local).cut).Checked(func(q CutQuery, a [][]Piece) bool {
 		return len(a) == len(q.Spans)
 	})
+	askRoom  = rpc.New("read/room", (*Local).measureRoom)
 	askCount = rpc.New("read/count", (*Local).count).Checked(func(q Query, a []Tally) bool {
 		return len(a) == len(q.Spans)
 	})
@@ -89,8 +90,6 @@ type Info struct {
 	AsOf time.Time
 	// Files is a hash of the numbers and sizes of the SSTs.
 	Files uint64
-	// Readers is how many streams fit into the memory limit at the same time.
-	Readers int
 	// Tablets: the store has partitioned-raft-kv.
 	Tablets bool
 	// Encrypted: the store has files that are encrypted at rest.

@@ -241,12 +241,8 @@ type streams map[*Member]*decoder
 // openStreams starts one call for all chunks of each store.
 func openStreams(ctx context.Context, chunks []Chunk,
 	call func(context.Context, *Member, []Span, io.Writer) error) streams {
-	spans := map[*Member][]Span{}
-	for _, k := range chunks {
-		spans[k.on] = append(spans[k.on], k.Span)
-	}
 	all := streams{}
-	for m, mine := range spans {
+	for m, mine := range SpansByStore(chunks) {
 		all[m] = &decoder{spansLeft: len(mine), Stream: NewStream(ctx, m,
 			func(ctx context.Context, w io.Writer) error { return call(ctx, m, mine, w) })}
 	}

@@ -195,7 +195,17 @@ func (j *job) markWanted(digests [][]byte) {
 // compareInParallel spreads round 3 over threads. The jobs of one region share their regionDiff, so
 // they go to one thread.
 func (c *comparison) compareInParallel(ctx context.Context, jobs []*job) error {
-	lanes, lane := make([][]*job, c.cluster.Threads(c.options.Threads)), 0
+	spans := map[*cluster.Member][]cluster.Span{}
+	for m, q := range c.queries(jobs) {
+		for _, a := range q.Areas {
+			spans[m] = append(spans[m], a.Span)
+		}
+	}
+	threads, _, err := c.cluster.Threads(ctx, min(c.options.Threads, len(jobs)), spans)
+	if err != nil {
+		return err
+	}
+	lanes, lane := make([][]*job, threads), 0
 	var last *regionDiff
 	for _, j := range jobs {
 		if j.regionDiff != last {

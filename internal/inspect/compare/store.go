@@ -129,9 +129,10 @@ func (l *local) hashAreas(ctx context.Context, q Query) (*Digests, error) {
 	defer ph.End()
 	out := &Digests{Areas: make([][]byte, len(q.Areas))}
 	g, ctx := fsys.NewGroup(ctx)
-	g.SetLimit(l.s.Threads(l.threads, families...))
+	g.SetLimit(l.threads)
 	for i, a := range q.Areas {
 		g.Go(func() error {
+			defer l.s.Reserve([]scan.Span{a.Span}, families...)()
 			sums := make([]uint64, a.Buckets)
 			var buf []byte
 			isGarbage := false // the remaining pieces of the current key

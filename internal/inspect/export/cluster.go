@@ -259,6 +259,18 @@ func (c *Cluster) sourceHash(tables []*Table) string {
 	return fmt.Sprintf("%016x", h.Sum64())
 }
 
+// threadsFor returns how many threads can read and format the chunks. The rows that they format may
+// take a quarter of the memory.
+func (c *Cluster) threadsFor(ctx context.Context, chunks []cluster.Chunk, o Options) (int, error) {
+	// A thread holds a row as it has arrived, and up to four times as text of twice its size.
+	const copies = 9
+	threads, row, err := c.Threads(ctx, min(o.Threads, len(chunks)), cluster.SpansByStore(chunks))
+	if o.Memory > 0 && row > 0 {
+		threads = int(max(1, min(int64(threads), o.Memory/4/copies/row)))
+	}
+	return threads, err
+}
+
 // readInParallel reads chunks with several threads, and calls do for each chunk. Thread n of N gets
 // the chunks n, n+N, and so on, so that each thread needs only one call to each store.
 func (c *Cluster) readInParallel(ctx context.Context, chunks []cluster.Chunk, threads int,

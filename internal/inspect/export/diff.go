@@ -142,7 +142,11 @@ func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer)
 			fmt.Fprintf(out, ", %s:", t.where(columns, shown, key))
 			for i, c := range columns {
 				if was, now := v[earlier][i], v[later][i]; !isSameValue(was, now) {
-					fmt.Fprintf(out, " %s %s -> %s", c.Name, literal(was), literal(now))
+					// Package fmt would hold more copies of large values.
+					for _, text := range []string{" ", string(c.Name), " ", literal(was), " -> ",
+						literal(now)} {
+						out.WriteString(text)
+					}
 				}
 			}
 		default:

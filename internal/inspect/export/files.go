@@ -39,7 +39,9 @@ const (
 type Options struct {
 	Format  Format
 	Threads int
-	Meter   *scan.Meter
+	// Memory is the limit of the process, in bytes; 0: none.
+	Memory int64
+	Meter  *scan.Meter
 	// ChunkSize is the least size of the SSTs whose rows one thread reads, and one file gets.
 	ChunkSize int64
 	// AllDatabases makes Write also create the users' databases that have none of the tables.
@@ -125,8 +127,12 @@ func (c *Cluster) Write(ctx context.Context, fs fsys.FS, dir string, tables []*T
 			o.Meter.Total.Add(chunk.Size)
 		}
 	}
+	threads, err := c.threadsFor(ctx, chunks, o)
+	if err != nil {
+		return nil, err
+	}
 	var mu sync.Mutex
-	err = c.readInParallel(ctx, chunks, c.Threads(o.Threads), func(_ context.Context, i int,
+	err = c.readInParallel(ctx, chunks, threads, func(_ context.Context, i int,
 		r *cluster.Reader) error {
 		w, err := f.write(c, jobs[i], o, r)
 		if err != nil {

@@ -2,6 +2,7 @@ package export
 
 import (
 	"bufio"
+	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
@@ -10,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -62,6 +64,14 @@ const (
 	batchesAhead = 16
 )
 
+// lane carries the batches of one thread to the output.
+type lane struct {
+	batches chan batch
+	// room bounds the lines in batches. Each lane has its own, because the output waits for a
+	// certain lane.
+	room *fsys.Budget
+}
+
 // PrintPairs prints the rows as TSV or JSONL, sorted by key. Keys of a keyspace are printed without
 // its prefix, as clients use them. It leaves out each row that cannot be read, and passes the error
 // to bad.
@@ -76,15 +86,19 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 	}
 	// Threads read the chunks in parallel, and chunk i goes through lane i modulo their number. One
 	// writer takes the lanes in turn, which keeps the keys in order.
-	lanes := make([]chan batch, c.Threads(o.Threads))
+	threads, err := c.threadsFor(ctx, chunks, o)
+	if err != nil {
+		return all, err
+	}
+	lanes := make([]lane, threads)
 	for i := range lanes {
-		lanes[i] = make(chan batch, batchesAhead)
+		lanes[i] = lane{make(chan batch, batchesAhead), fsys.NewBudget(o.Memory / 8 / int64(threads))}
 	}
 	g, ctx := fsys.NewGroup(ctx)
 	g.Go(func() error {
 		defer func() {
 			for _, lane := range lanes {
-				close(lane)
+				close(lane.batches)
 			}
 		}()
 		return c.readInParallel(ctx, chunks, len(lanes), func(ctx context.Context, i int,
@@ -94,13 +108,15 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 	})
 	g.Go(func() error {
 		for i := 0; i < len(chunks); {
-			b, ok := <-lanes[i%len(lanes)]
+			from := lanes[i%len(lanes)]
+			b, ok := <-from.batches
 			if !ok {
 				return nil // the threads have the error
 			}
 			if _, err := w.Write(b.lines); err != nil {
 				return errs.IO("write", "the output", err)
 			}
+			from.room.Release(int64(len(b.lines)))
 			for _, err := range b.bad {
 				bad(err)
 			}
@@ -123,12 +139,14 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 }
 
 // sendBatches formats the rows of the reader's next chunk, and sends them in batches.
-func (c *Cluster) sendBatches(ctx context.Context, f Format, r *cluster.Reader,
-	to chan<- batch) error {
+func (c *Cluster) sendBatches(ctx context.Context, f Format, r *cluster.Reader, to lane) error {
 	var b batch
 	send := func() error {
+		if err := to.room.Take(ctx, int64(len(b.lines))); err != nil {
+			return err
+		}
 		select {
-		case to <- b:
+		case to.batches <- b:
 			b = batch{}
 			return nil
 		case <-ctx.Done():
@@ -173,21 +191,22 @@ type pairLine struct {
 // appendPair appends the line of a row. key is the row's key as it is printed.
 func appendPair(dst []byte, f Format, key []byte, r *cluster.Row) ([]byte, error) {
 	if f == TSV {
-		return append(appendHex(append(appendHex(dst, key), '\t'), r.Value), '\n'), nil
+		dst = slices.Grow(dst, 2*len(key)+2*len(r.Value)+2)
+		dst = append(mvcc.AppendHex(dst, key), '\t')
+		return append(mvcc.AppendHex(dst, r.Value), '\n'), nil
 	}
 	line, err := json.Marshal(pairLine{Key: humanize.Hex(key),
-		KeyDecoded: mvcc.DescribeUserKey(r.Key),
-		Value:      humanize.Hex(r.Value), CommitTS: r.CommitTS, CommitTime: r.CommitTS.RFC3339(),
-		StartTS: r.StartTS, StartTime: r.StartTS.RFC3339(), ExpireTime: r.Expire})
-	return append(append(dst, line...), '\n'), err
-}
-
-func appendHex(dst, b []byte) []byte {
-	const digits = "0123456789ABCDEF"
-	for _, c := range b {
-		dst = append(dst, digits[c>>4], digits[c&15])
+		KeyDecoded: mvcc.DescribeUserKey(r.Key), CommitTS: r.CommitTS,
+		CommitTime: r.CommitTS.RFC3339(), StartTS: r.StartTS, StartTime: r.StartTS.RFC3339(),
+		ExpireTime: r.Expire})
+	if err != nil {
+		return dst, err
 	}
-	return dst
+	// Insert the value afterwards, because package json would hold several copies of a large one.
+	const valueField = `"value":"`
+	at := bytes.LastIndex(line, []byte(valueField)) + len(valueField)
+	dst = append(slices.Grow(dst, len(line)+2*len(r.Value)+1), line[:at]...)
+	return append(append(mvcc.AppendHex(dst, r.Value), line[at:]...), '\n'), nil
 }
 
 // PrintKeys prints the keys from Lower to Upper that differ, with their values in hex. It needs no

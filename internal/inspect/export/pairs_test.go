@@ -59,7 +59,7 @@ func TestPairs(t *testing.T) {
 		for threads, size := range map[int]int64{1: 1 << 40, 2: 1, 5: 1} {
 			var out bytes.Buffer
 			o, bad := Options{Format: TSV, Threads: threads, Meter: new(scan.Meter),
-				ChunkSize: size}, 0
+				ChunkSize: size, Memory: 8 << 20}, 0
 			got, err := c.PrintPairs(t.Context(), o, &out, func(error) { bad++ })
 			must(t, err)
 			if out.String() != want.String() || got.Rows != counts.Rows || got.Rows == 0 ||

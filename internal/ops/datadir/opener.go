@@ -63,6 +63,9 @@ type Opener struct {
 	// BadSectorClass is the class of the error about such sectors; nil: ErrIO. check sets it.
 	BadSectorClass error
 
+	// budget is shared by all stores that the process opens.
+	budget     *fsys.Budget
+	makeBudget sync.Once
 	// caches maps a local directory to its *storeCache. cacheOf fills it.
 	caches sync.Map
 	// told has the messages that are printed only once.
@@ -79,7 +82,8 @@ func (a *Opener) Overridden() bool { return a.WALDir+a.RaftDir+a.RaftWALDir+a.Ti
 
 // ScanOptions are the options of an opened store.
 func (a *Opener) ScanOptions() scan.Options {
-	o := scan.Options{Mode: fsys.LockShared, Memory: a.Memory, TempDir: a.Temp}
+	a.makeBudget.Do(func() { a.budget = scan.NewBudget(a.Memory) })
+	o := scan.Options{Mode: fsys.LockShared, Memory: a.Memory, Budget: a.budget, TempDir: a.Temp}
 	o.Overrides.WALDir, o.Overrides.RaftDir = a.WALDir, a.RaftDir
 	o.Overrides.RaftWALDir, o.Overrides.TitanDir = a.RaftWALDir, a.TitanDir
 	o.Overrides.Config, o.LookIn = a.Keys.Config, a.LookIn

@@ -1,12 +1,10 @@
 package deletedrows
 
 import (
-	"cmp"
 	"context"
 	"io"
+	"slices"
 	"sync"
-
-	"golang.org/x/sync/semaphore"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
@@ -56,7 +54,7 @@ func (c *Content) encode(ctx context.Context, w io.Writer, wrote func(lines int6
 		batches = max(1, min(batches, c.Memory/16/batchMemory))
 	}
 	p := &pipeline{Content: c, ordered: make(chan *batch, batches),
-		capacity: batches * batchWeight, room: semaphore.NewWeighted(batches * batchWeight)}
+		room: fsys.NewBudget(batches * batchWeight)}
 	p.workers, ctx = fsys.NewGroup(ctx)
 	p.workers.Go(func() error {
 		defer close(p.ordered)
@@ -90,10 +88,8 @@ type pipeline struct {
 	// filling is the batch that takes the next version. ordered has the batches that were started.
 	filling *batch
 	ordered chan *batch
-	// room bounds the weight of the batches that were started, but are not written yet. A batch
-	// that is heavier than the entire capacity runs alone.
-	room     *semaphore.Weighted
-	capacity int64
+	// room bounds the weight of the batches that were started, but are not written yet.
+	room *fsys.Budget
 	// written has batches for reuse.
 	written sync.Pool
 	// lines counts the lines that writeInOrder has written.
@@ -151,10 +147,12 @@ func (p *pipeline) add(ctx context.Context, v *cluster.Row) error {
 
 // start waits for room, and lets a goroutine encode a batch.
 func (p *pipeline) start(ctx context.Context, b *batch) error {
-	if err := p.room.Acquire(ctx, min(b.weight(), p.capacity)); err != nil {
-		return cmp.Or(errs.Interrupted(ctx), err)
+	if err := p.room.Take(ctx, b.weight()); err != nil {
+		return err
 	}
 	p.workers.Go(func() error {
+		// A line has each value as columns, and in hex.
+		b.text = slices.Grow(b.text, 3*int(b.weight())+batchWeight)
 		for i := range b.versions[1:] {
 			if v := &b.versions[i]; v.CommitTS > p.T {
 				b.text = b.encoder.appendLine(b.text, v, &b.versions[i+1])
@@ -185,8 +183,10 @@ func (p *pipeline) writeInOrder(ctx context.Context, w io.Writer, wrote func(lin
 			heldBack, p.lines = []byte(lineEnd), p.lines+b.lines
 		}
 		wrote(b.lines)
-		p.room.Release(min(b.weight(), p.capacity))
-		p.written.Put(b)
+		p.room.Release(b.weight())
+		if b.weight() <= 4*batchWeight { // large buffers would stay in the pool, outside of room
+			p.written.Put(b)
+		}
 	}
 	return nil
 }

@@ -55,6 +55,7 @@ func (w *Rewriter) Leftovers(ctx context.Context, found func(Leftover)) error {
 					return err
 				}
 				defer done()
+				defer w.store.DB.Budget.Hold(r.Memory())()
 				// Each goroutine needs a rule of its own.
 				return firstLeftover(ctx, r.NewIter(), w.rule(name), func(l Leftover) {
 					l.CF, l.Path = name, r.Path()

@@ -66,10 +66,15 @@ func (w *Rewriter) expectLogicalPassBytes() {
 // readShards reads ranges of keys in parallel, and returns the effect of the rewind on each.
 func (w *Rewriter) readShards(ctx context.Context, shards []shard) ([]*Effect, error) {
 	effects := make([]*Effect, len(shards))
+	families := []string{scan.CFWrite}
+	if w.options.Values || w.rawV2 {
+		families = append(families, scan.CFDefault)
+	}
 	g, ctx := fsys.NewGroup(ctx)
 	g.SetLimit(w.parallelShards())
 	for i, shard := range shards {
 		g.Go(func() error {
+			defer w.store.Reserve([]scan.Span{shard}, families...)()
 			reader := w.newShardReader(ctx, i)
 			effects[i] = reader.effect
 			if err := reader.run(shard.Start, shard.End); err != nil {

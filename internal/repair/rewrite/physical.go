@@ -207,6 +207,8 @@ func (p *draftWriter) rewrite(ctx context.Context, cf *rocks.CF, f rocks.LevelFi
 		return err
 	}
 	defer done()
+	// The writer holds a block three times: while it is built, compressed, and written.
+	defer p.rewriter.store.DB.Budget.Hold(r.Memory() + 3*r.LargestBlock())()
 	changed, err := p.mustChange(ctx, cf, f, rule)
 	if err != nil {
 		return err

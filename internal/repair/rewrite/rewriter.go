@@ -182,7 +182,7 @@ func (w *Rewriter) parallelShards() int {
 	if w.ahead != nil {
 		n = max(n, min(w.writers(), int(w.options.Memory/memoryPerThread)))
 	}
-	return w.store.Threads(n, scan.CFWrite, scan.CFDefault)
+	return n
 }
 
 // Phase begins a phase of the progress display. The passes of w report their bytes to it until end
