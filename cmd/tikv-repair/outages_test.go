@@ -67,6 +67,13 @@ func TestSharedFaults(t *testing.T) {
 	simulate(t, fmt.Sprint("shared:1-", fixtures.Sample(12, 60)))
 }
 
+// TestOutagesWithLargeRows repairs and reads rows that take much of the memory.
+func TestOutagesWithLargeRows(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("large:1-", fixtures.Sample(8, 60)))
+	simulate(t, fmt.Sprint("large:reading:1-", fixtures.Sample(4, 30)))
+}
+
 // simulate plays the seeds that a text names. See faults.ParseSeeds.
 func simulate(t *testing.T, text string) { faults.Simulate(t, parseSeeds(t, text), runInMemory) }
 

@@ -72,6 +72,10 @@ var costCases = []costCase{
 		command: oneLeft + " --dry-run"},
 	{name: "reads", what: "rows of 4 KB in each of 40 busy regions, on two survivors", size: 50,
 		stores: busyEverywhere, command: twoLeft + " --yes", readsOnce: true},
+	{name: "blobs", what: "rows of 6 MB on three stores, with 32 threads", size: 4,
+		stores: largeRows(6_000_000), command: "recover --threads 32 --yes"},
+	{name: "photos", what: "rows of 1 MB on three stores, with 32 threads", size: 20,
+		stores: largeRows(1_000_000), command: "dump --threads 32 --at " + ago(time.Second).String()},
 }
 
 const costsHead = "| case | input | processor, s | MiB | ten times the input, s | MiB | ratio |\n" +

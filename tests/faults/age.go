@@ -31,6 +31,8 @@ type age struct {
 	hasLastID bool
 	// hasLedger: the hot rows are those of ledger.go.
 	hasLedger bool
+	// largeRows: the long values are those of large.go.
+	largeRows bool
 	// valuesFirst: GC has deleted the long values of old versions, and not yet these versions.
 	valuesFirst bool
 	// counterSeed, unless 0, makes the first hot row a counter: see counter.go.

@@ -227,7 +227,7 @@ func (l *life) transact(writes []rowWrite) {
 	primary, _, err := mvcc.DecodeBytes([]byte(writes[0].row))
 	must(l.t, err)
 	versions := make([]mvcc.Write, len(writes))
-	writes = l.encodeLedgerRows(writes)
+	writes = l.encodeLedgerRows(l.enlarge(writes))
 	for i, w := range writes {
 		lock := mvcc.Lock{Type: mvcc.LockPut, Primary: primary, StartTS: start, TTL: 3000}
 		record := mvcc.Write{Type: mvcc.WritePut, StartTS: start}

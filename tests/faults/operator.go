@@ -116,7 +116,7 @@ func (p *person) runOn(mem *vfs.MemFS, cutAt int, args []string) (s screen) {
 	now := p.life.now.Time().Add(time.Hour + time.Duration(p.runs)*time.Minute)
 	p.tell("$ tikv-repair %s", strings.Join(args, " "))
 	s.status, s.stdout, s.stderr = p.program(memfs.New(fs), p.network, now,
-		append(slices.Clone(args), "--threads=1", "--progress=none"))
+		slices.Concat(args, p.life.limitFlags(cutAt > 0), []string{"--progress=none"}))
 	s.killed = dead()
 	switch {
 	case s.killed:

@@ -109,6 +109,8 @@ type Seeds struct {
 	Young bool
 	// NoDDL: no old cluster has a state of ddl.go.
 	NoDDL bool
+	// Large: the rows are large, and the memory is small. See large.go.
+	Large bool
 
 	pdURL string // of a PD that does not serve; Simulate sets it
 }
@@ -157,7 +159,7 @@ func (s Seeds) ageOf(seed uint64) age {
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	a, from := s.ageOf(seed), origins
-	a.hasLedger = s.Variant == reading
+	a.hasLedger, a.largeRows = s.Variant == reading, s.Large
 	isPartial := s.Variant == serving || s.Variant == weighing
 	if isPartial {
 		a.hasLastID, from = true, []string{wideFixture}
@@ -211,6 +213,9 @@ func (s Seeds) String() string {
 	} else if s.NoDDL {
 		text = noDDLPrefix + text
 	}
+	if s.Large {
+		text = largePrefix + text
+	}
 	if s.Last != s.First {
 		text += fmt.Sprint("-", s.Last)
 	}
@@ -223,8 +228,10 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Before that may come, in this order: "young:" or "noddl:", "nolull:", "hot:", and a Variant.
+// Before that may come, in this order: "large:", "young:" or "noddl:", "nolull:", "hot:", and a
+// Variant.
 func ParseSeeds(text string) (s Seeds, err error) {
+	text, s.Large = strings.CutPrefix(text, largePrefix)
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
 	if !s.Young {
 		text, s.NoDDL = strings.CutPrefix(text, noDDLPrefix)
@@ -342,7 +349,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 	}
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Variant: o.variant,
 		NoLull: !o.life.endsWithLull(), Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL}
-	replayed.Hot = o.life.age.counterSeed != 0
+	replayed.Hot, replayed.Large = o.life.age.counterSeed != 0, o.life.age.largeRows
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
