@@ -75,7 +75,8 @@ var costCases = []costCase{
 	{name: "blobs", what: "rows of 6 MB on three stores, with 32 threads", size: 4,
 		stores: largeRows(6_000_000), command: "recover --threads 32 --yes"},
 	{name: "photos", what: "rows of 1 MB on three stores, with 32 threads", size: 20,
-		stores: largeRows(1_000_000), command: "dump --threads 32 --at " + ago(time.Second).String()},
+		stores:  largeRows(1_000_000),
+		command: "dump --threads 32 --at " + ago(time.Second).String()},
 }
 
 const costsHead = "| case | input | processor, s | MiB | ten times the input, s | MiB | ratio |\n" +

@@ -92,7 +92,8 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 	}
 	lanes := make([]lane, threads)
 	for i := range lanes {
-		lanes[i] = lane{make(chan batch, batchesAhead), fsys.NewBudget(o.Memory / 8 / int64(threads))}
+		room := fsys.NewBudget(o.Memory / 8 / int64(threads))
+		lanes[i] = lane{make(chan batch, batchesAhead), room}
 	}
 	g, ctx := fsys.NewGroup(ctx)
 	g.Go(func() error {

@@ -17,7 +17,7 @@ const testMemory = 96 << 20
 func withValues(t *testing.T, size int) (*Cluster, *scan.Store) {
 	const name = "single-default"
 	s, err := scan.Open(fixtures.Disk(fixtures.Mem(t, name)), "/data",
-		scan.Options{Memory: testMemory, TempDir: "/tmp/export"})
+		scan.Options{Memory: testMemory, TempDir: "/temp"})
 	must(t, err)
 	t.Cleanup(func() { s.Close() })
 	overlay := s.DB.NewOverlay()
