@@ -94,7 +94,8 @@ func (s *Store) NewPlainView(t mvcc.TS) (*View, error) {
 // records. It ignores locks and regions, so it works for a store that was opened with NoRegions.
 func (s *Store) NewestRows(lower, upper []byte) (*Rows, error) {
 	v := &View{T: mvcc.MaxTS, Store: s}
-	return v.openRows([]segment{{Span{mvcc.LockKey(lower), mvcc.LockKey(upper)}, RawNone}})
+	keys := Span{Start: mvcc.LockKey(lower), End: mvcc.LockKey(upper)}
+	return v.openRows([]segment{{keys, RawNone}})
 }
 
 // dbBound returns the first database key of an unencoded user key.

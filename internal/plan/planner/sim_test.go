@@ -160,7 +160,7 @@ func (c *simCluster) repair(in report.Input, opt plan.Options, gone []bool, st s
 		}
 	}
 	for _, v := range audit.Check(in, p) {
-		return fmt.Errorf("check: %w", v)
+		return fmt.Errorf("check: %+v", v)
 	}
 	for _, r := range p.Regions {
 		if r.Cause.String() == "" {
