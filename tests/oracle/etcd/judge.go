@@ -1,4 +1,4 @@
-// Package etcd lets real etcd, in the version that PD 8.5 embeds, judge member directories: a
+// Package etcdjudge lets real etcd, in the version that PD 8.5 embeds, judge member directories: a
 // small program in a module of its own (judge/), so that nothing that is shipped depends on etcd's
 // server. "make oracle-deps" builds it.
 //

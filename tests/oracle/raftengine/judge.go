@@ -1,4 +1,4 @@
-// Package raftengine lets TiKV's own raft-engine judge raft-engine directories: a small Rust
+// Package raftjudge lets TiKV's own raft-engine judge raft-engine directories: a small Rust
 // program on the crate that TiKV itself is built with. "make oracle-deps" builds it.
 //
 // A judge that is not built skips the test and says so; with TIKV_REPAIR_ORACLE=1 in the

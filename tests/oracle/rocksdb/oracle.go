@@ -1,4 +1,4 @@
-// Package rocksdb lets real RocksDB judge directories and files: the three lines of RocksDB that
+// Package oracle lets real RocksDB judge directories and files: the three lines of RocksDB that
 // TiKV forked (Maven Central's org.rocksdb:rocksdbjni, driven by Oracle.java) and Debian's ldb and
 // sst_dump. "make oracle-deps" fetches the jars.
 //
