@@ -104,7 +104,8 @@ func (p pinned) replica(s *scan.Store, r scan.Region, span keyrange.Span, last u
 	}
 	sums, err := rowrestore.RecordSums(s, r, report.ReplicaQuery{Spans: spans, Last: last})
 	p.add(p.replicaSums, sums, err)
-	sums, err = rowrestore.Sums(s, report.SumsQuery{Spans: spans, Resolved: middle})
+	answer, err := rowrestore.Sums(s, report.SumsQuery{Spans: spans, Resolved: middle})
+	sums = answer.Sums
 	p.add(p.rowSums, sums, err)
 	sums[0].Sum = replicastate.Fingerprint{1}
 	sent, err := rowrestore.Differing(s, r, report.DiffQuery{Spans: spans, Sums: sums,

@@ -166,6 +166,7 @@ type SumsQuery struct {
 // RowSums answers AskSums, AskReplicaSum and AskRecordSum with checksums, in key order.
 type RowSums struct {
 	Sums []RowSum `json:"sums,omitempty"`
+	Runs []RunSum `json:"runs,omitempty"` // only for AskSums
 }
 
 const (
@@ -185,6 +186,7 @@ type DiffQuery struct {
 	Spans    []keyrange.Span `json:"spans,omitempty"`
 	Resolved mvcc.TS         `json:"safe_point,omitempty"`
 	Sums     []RowSum        `json:"sums,omitempty"`         // of the kept replica
+	Runs     []RunSum        `json:"runs,omitempty"`         // of the kept replica
 	Void     []Indexes       `json:"void_entries,omitempty"` // log entries that must not count
 	Entries  [][]byte        `json:"entries,omitempty"`      // they continue the replica's log
 }

@@ -67,9 +67,18 @@ type RowSum struct {
 	Sum replicastate.Fingerprint `json:"sum"`
 }
 
+// RunSum is a checksum of consecutive write records of a row with many versions. Another replica
+// that has the same records need not send them.
+type RunSum struct {
+	Key    []byte                   `json:"key"` // of the database, without a timestamp
+	Newest mvcc.TS                  `json:"newest"`
+	Oldest mvcc.TS                  `json:"oldest"`
+	Sum    replicastate.Fingerprint `json:"sum"`
+}
+
 // Rows are the records that one replica offers to fill a gap of the kept replica. For each key of
 // the span, these are the lock, all write records above JoinRows.Resolved, the newest Put or Delete
-// at or below it, and their values.
+// at or below it, and their values. Records that match a RunSum of the kept replica are left out.
 //
 // For example, a key has Puts at 10, 20 and 40, and Resolved is 30. Rows has those at 20 and 40.
 type Rows struct {

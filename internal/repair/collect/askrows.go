@@ -44,9 +44,8 @@ func (c *collector) readEntries(_ context.Context, q report.LogQuery) (a report.
 	return a, errs.IgnoreUnreadable(err)
 }
 
-func (c *collector) sums(_ context.Context, q report.SumsQuery) (a report.RowSums, err error) {
-	a.Sums, err = rowrestore.Sums(c.store, q)
-	return a, err
+func (c *collector) sums(_ context.Context, q report.SumsQuery) (report.RowSums, error) {
+	return rowrestore.Sums(c.store, q)
 }
 
 // differingRows returns the rows of a live replica where they differ from the checksums of another

@@ -25,23 +25,24 @@ const rowsPerSum = 128
 // stores of the other replicas pass them to Differing.
 // The spans of the sums cover q.Spans without holes, so a row that this store has lost still falls
 // into one of them.
-func Sums(s *scan.Store, q report.SumsQuery) (out []report.RowSum, err error) {
+func Sums(s *scan.Store, q report.SumsQuery) (out report.RowSums, err error) {
 	for _, span := range q.Spans {
 		c := openCursor(s, span, nil) // nil: only stored rows, without unapplied entries
 		var have []*row
 		for x := range rowsIn(c, span, nil) {
 			if len(have) == rowsPerSum {
 				border := x.key[1:] // without the prefix of data keys
-				out = append(out, report.RowSum{Span: keyrange.Span{Start: span.Start, End: border},
-					Sum: sumOf(have, q.Resolved)})
+				out.Sums = append(out.Sums, report.RowSum{
+					Span: keyrange.Span{Start: span.Start, End: border},
+					Sum:  sumOf(have, q.Resolved)})
 				span.Start, have = border, nil
 			}
-			have = append(have, x)
+			have, out.Runs = append(have, x), x.appendRuns(out.Runs, q.Resolved)
 		}
 		if err := c.Close(); err != nil {
-			return nil, err
+			return report.RowSums{}, err
 		}
-		out = append(out, report.RowSum{Span: span, Sum: sumOf(have, q.Resolved)})
+		out.Sums = append(out.Sums, report.RowSum{Span: span, Sum: sumOf(have, q.Resolved)})
 	}
 	return out, nil
 }
@@ -102,7 +103,7 @@ func Differing(s *scan.Store, region scan.Region, q report.DiffQuery) (out []rep
 	send := func(span keyrange.Span, ours []*row) (err error) {
 		rows := report.Rows{Span: span, StoreID: s.Ident.StoreID, AllTypes: true}
 		for _, x := range ours {
-			rows.Records, err = x.appendTo(rows.Records, s, q.Resolved)
+			rows.Records, err = x.appendTo(rows.Records, s, x.writesToSend(q.Resolved, q.Runs))
 			if err != nil {
 				return err
 			}
@@ -135,8 +136,8 @@ func Differing(s *scan.Store, region scan.Region, q report.DiffQuery) (out []rep
 	return out, nil
 }
 
-// appendTo appends the records of a row that another replica may need.
-func (x *row) appendTo(out []report.Record, s *scan.Store, resolved mvcc.TS) ([]report.Record,
+// appendTo appends some versions of a row and its lock, with their values.
+func (x *row) appendTo(out []report.Record, s *scan.Store, writes []version) ([]report.Record,
 	error) {
 	appendValue := func(start mvcc.TS) error {
 		v, err := x.value(s, start)
@@ -149,7 +150,7 @@ func (x *row) appendTo(out []report.Record, s *scan.Store, resolved mvcc.TS) ([]
 		}
 		return nil
 	}
-	for _, v := range x.neededWrites(resolved) {
+	for _, v := range writes {
 		out = append(out, report.Record{CF: scan.CFWrite, Key: mvcc.AppendTS(x.key, v.ts),
 			Value: v.raw})
 		if v.NeedsDefault() {

@@ -145,28 +145,26 @@ func (j *keyJoin) isCollected(v version) bool {
 
 // lacksWithAllOlder tells whether a replica is known to have neither v nor an older Put or Delete.
 func (c replicaRow) lacksWithAllOlder(v version) bool {
-	for _, sent := range c.writes {
-		isSame := sent.ts == v.ts
-		isOlderChange := sent.changesRow() && sent.ts < v.ts
-		// The replica has sent nothing older than such a record, and may well have v.
-		endsSentRecords := sent.changesRow() && sent.ts <= c.completeAfter
-		if isSame || isOlderChange || endsSentRecords {
-			return false
-		}
+	if _, has := c.at(v.ts); has {
+		return false
 	}
-	return true
+	// The replica has sent nothing older than a change up to completeAfter, and may well have v.
+	oldest, hasChange := oldestChange(c.writes)
+	return !hasChange || oldest > max(v.ts, c.completeAfter)
 }
 
 // findGivenUp returns the own Put that a reader at readTS would see, if the join deletes it as
 // uncovered. A Put does not count if a later Put or Delete of any replica hides it anyway.
 func (j *keyJoin) findGivenUp(readTS mvcc.TS) (version, bool) {
-	for _, v := range j.own.writes {
-		hidden := j.hasVersion(func(later version) bool {
-			return later.changesRow() && v.ts < later.ts && later.ts <= readTS
-		})
-		if v.ts <= readTS && !hidden && j.isUncovered(v) {
-			return v, true
+	var newest mvcc.TS // of the Puts and Deletes up to readTS
+	for _, c := range j.replicas() {
+		from, _ := c.search(readTS)
+		if i := slices.IndexFunc(c.writes[from:], version.changesRow); i >= 0 {
+			newest = max(newest, c.writes[from+i].ts)
 		}
+	}
+	if v, has := j.own.at(newest); has && j.isUncovered(v) {
+		return v, true
 	}
 	return version{}, false
 }

@@ -24,7 +24,7 @@ type answered struct {
 
 func answer(t *testing.T, c replicaRow, resolved mvcc.TS) answered {
 	t.Helper()
-	records, err := c.appendTo(nil, nil, resolved)
+	records, err := c.appendTo(nil, nil, c.neededWrites(resolved))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -95,7 +95,9 @@ func (f *rowFetch) askKeptRows(spans []keyrange.Span) []report.Rows {
 	for _, span := range spans {
 		q.Sums = append(q.Sums, report.RowSum{Span: span}) // no rows have this sum, so all are sent
 	}
-	id := fmt.Sprintf("kept-rows-%s-%s", f.name, replicastate.FingerprintOf(fmt.Append(nil, q)))
+	// Stored answers have this id, so it does not follow the fields of DiffQuery.
+	text := fmt.Appendf(nil, "{%v [] %v %v %v []}", q.RegionID, q.Resolved, q.Sums, q.Void)
+	id := fmt.Sprintf("kept-rows-%s-%s", f.name, replicastate.FingerprintOf(text))
 	answer := report.AskRows.Value(f.planner.Answer(id, f.kept.StoreID))
 	if answer == nil {
 		f.planner.notes.Questions[id] = report.AskRows.Pose(id, []uint64{f.kept.StoreID},

@@ -58,6 +58,7 @@ func (cp *changePlanner) joinRows(region uint64, join *rowJoin) *report.JoinRows
 			return nil
 		}
 		fetch.query.Spans, fetch.query.Sums = nil, answer.Sums // each sum has its span
+		fetch.query.Runs = answer.Runs
 	}
 	rows := slices.DeleteFunc(fetch.collectRows(), rowsChangeNothing)
 	if len(rows) == 0 {
