@@ -340,12 +340,11 @@ func (l *Local) readKey(_ context.Context, q describe.KeyQuery) (*describe.KeyRe
 	return describe.Key(l.store, q)
 }
 
-// readKeysPastDamage returns all records of user keys, apart from those that damage hides.
-func (l *Local) readKeysPastDamage(_ context.Context, keys [][]byte) (out []*describe.KeyReport,
+func (l *Local) readKeys(_ context.Context, queries []describe.KeyQuery) (out []*describe.KeyReport,
 	err error) {
-	out = make([]*describe.KeyReport, len(keys))
-	for i, user := range keys {
-		out[i], err = describe.Key(l.store, describe.KeyQuery{User: user, PastDamage: true})
+	out = make([]*describe.KeyReport, len(queries))
+	for i, q := range queries {
+		out[i], err = describe.Key(l.store, q)
 		if err != nil {
 			return nil, err
 		}

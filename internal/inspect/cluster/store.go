@@ -56,9 +56,8 @@ var (
 		func(q newerQuery, a []uint64) bool { return len(a) == len(q.Spans) })
 	askTransactions = rpc.New("read/transactions", (*Local).countedTransactions)
 	askKey          = rpc.New("read/key", (*Local).readKey).Checked(rpc.NotNil)
-	// AskReadableKeys returns all records of user keys that damage does not hide.
-	AskReadableKeys = rpc.New("read/readable-keys",
-		(*Local).readKeysPastDamage).Checked(rpc.OneEach)
+	// AskKeys returns the records of user keys.
+	AskKeys = rpc.New("read/keys", (*Local).readKeys).Checked(rpc.OneEach)
 
 	// These write a stream of the format in stream.go.
 	askRows     = rpc.NewStream("read/rows", rpc.Writes((*Local).writeRows))

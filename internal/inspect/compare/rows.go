@@ -83,12 +83,14 @@ func (d *dispute) isFirstWithAnswer(i int) bool {
 // listRows fetches the records of the listed keys, once for all replicas that agree, and with one
 // call to each store.
 func (c *comparison) listRows(ctx context.Context, diffs []*regionDiff) error {
-	keys := map[*cluster.Member][][]byte{}
+	keys := map[*cluster.Member][]describe.KeyQuery{}
 	for _, t := range diffs {
 		for _, listed := range t.examples {
 			for i, replica := range t.all() {
 				if listed.dispute.isFirstWithAnswer(i) {
-					keys[replica.store] = append(keys[replica.store], listed.user)
+					keys[replica.store] = append(keys[replica.store], describe.KeyQuery{
+						User: listed.user, Until: listed.dispute.shownTS[i], Limit: 1,
+						PastDamage: true})
 				}
 			}
 		}
@@ -99,7 +101,7 @@ func (c *comparison) listRows(ctx context.Context, diffs []*regionDiff) error {
 		if len(keys[m]) == 0 {
 			return nil
 		}
-		found, err := cluster.AskReadableKeys.Of(ctx, m, keys[m])
+		found, err := cluster.AskKeys.Of(ctx, m, keys[m])
 		mu.Lock()
 		defer mu.Unlock()
 		reports[m] = found

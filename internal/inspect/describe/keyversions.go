@@ -47,7 +47,7 @@ func addVersions(s *scan.Store, r *KeyReport, q KeyQuery, raw scan.RawMode) erro
 	for i, l := range r.Locks {
 		r.Locks[i].ValueMissing = l.Type == "put" && l.ShortValue == nil // until addValue finds it
 	}
-	writes, values := openVersions(s, scan.CFWrite, q.User), openVersions(s, scan.CFDefault, q.User)
+	writes, values := openVersions(s, scan.CFWrite, q), openVersions(s, scan.CFDefault, q)
 	for writes.valid || values.valid {
 		if writes.valid && (!values.valid || writes.ts >= values.ts) {
 			w.addWrite(writes)
@@ -163,10 +163,11 @@ type versions struct {
 	ts            mvcc.TS // of the current record
 }
 
-func openVersions(s *scan.Store, cf string, user []byte) *versions {
-	v := &versions{prefix: mvcc.LockKey(user)}
+func openVersions(s *scan.Store, cf string, q KeyQuery) *versions {
+	v := &versions{prefix: mvcc.LockKey(q.User)}
 	// Timestamp 0 sorts last. The extra byte makes upper the first key after all versions.
-	lower, upper := mvcc.DataKey(user, mvcc.MaxTS), append(mvcc.DataKey(user, 0), 0)
+	upper := append(mvcc.DataKey(q.User, 0), 0)
+	lower := mvcc.DataKey(q.User, cmp.Or(q.Until, mvcc.MaxTS))
 	if v.Stream, v.openErr = s.DB.CF(cf).NewStream(lower, upper, nil); v.openErr == nil {
 		v.settle(v.First())
 	}

@@ -48,6 +48,8 @@ type KeyQuery struct {
 	// Limit is the number of the newest records to list for each column family; 0: all. The report
 	// always has the version that clients read, and the values of the listed versions and locks.
 	Limit int
+	// Until, unless 0, leaves out the newer versions and values.
+	Until mvcc.TS
 	// PastDamage continues with the other column families if one is damaged.
 	PastDamage bool
 }
