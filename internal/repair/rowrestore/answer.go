@@ -153,7 +153,7 @@ func (x *row) appendTo(out []report.Record, s *scan.Store, writes []version) ([]
 	for _, v := range writes {
 		out = append(out, report.Record{CF: scan.CFWrite, Key: mvcc.AppendTS(x.key, v.ts),
 			Value: v.raw})
-		if v.NeedsDefault() {
+		if v.hasLongValue {
 			if err := appendValue(v.StartTS); err != nil {
 				return nil, err
 			}

@@ -85,8 +85,9 @@ func rollback(start mvcc.TS) step {
 func overlap(start mvcc.TS) step {
 	return func(h *history) {
 		v, _ := h.now.at(start)
-		v.OverlappedRollback = true
-		write(start, v.Write)(h)
+		w, _ := mvcc.ParseWrite(v.raw)
+		w.OverlappedRollback = true
+		write(start, w)(h)
 	}
 }
 
@@ -134,7 +135,7 @@ func (h *history) replicaOf(writes []version, lock []byte, whole report.Intact) 
 	x := newRow(h.now.key)
 	for _, v := range writes {
 		x.put(v.ts, v.raw)
-		if v.NeedsDefault() {
+		if v.hasLongValue {
 			x.setValue(v.StartTS, valueOf(v.StartTS))
 		}
 	}
@@ -190,12 +191,13 @@ func (x *row) read(at mvcc.TS) string {
 	for _, v := range x.writes {
 		switch {
 		case v.ts > at || !v.changesRow():
-		case v.NeedsDefault() && x.values[v.StartTS] == nil:
+		case v.hasLongValue && x.values[v.StartTS] == nil:
 			return "an error"
-		case v.NeedsDefault():
+		case v.hasLongValue:
 			return string(x.values[v.StartTS])
 		default:
-			return string(v.ShortValue)
+			w, _ := mvcc.ParseWrite(v.raw)
+			return string(w.ShortValue)
 		}
 	}
 	return ""

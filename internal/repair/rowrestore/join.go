@@ -111,7 +111,7 @@ func (j *keyJoin) addMissingWrites() error {
 				j.isRolledBack(v) {
 				continue
 			}
-			if v.NeedsDefault() {
+			if v.hasLongValue {
 				hasValue, err := j.copyValue(v.StartTS, o)
 				if err != nil {
 					return err
@@ -191,7 +191,7 @@ func (v version) rank() int {
 	case v.Type != mvcc.WriteRollback:
 		return 2
 	}
-	return replicastate.Btoi(v.Protected())
+	return replicastate.Btoi(v.isProtected)
 }
 
 // isRolledBack tells whether a replica has a rollback record for the transaction of a commit

@@ -31,11 +31,20 @@ type row struct {
 	values map[mvcc.TS][]byte
 }
 
-// version is a record of the write column family.
+// version is a record of the write column family. A hot row has very many, so it keeps only those
+// fields of mvcc.Write that a join needs.
 type version struct {
 	ts  mvcc.TS
 	raw []byte
-	mvcc.Write
+
+	StartTS                                       mvcc.TS
+	Type                                          byte
+	OverlappedRollback, hasLongValue, isProtected bool
+}
+
+func newVersion(ts mvcc.TS, raw []byte, w mvcc.Write) version {
+	return version{ts, raw, w.StartTS, w.Type, w.OverlappedRollback, w.NeedsDefault(),
+		w.Protected()}
 }
 
 // changesRow tells whether a version is a Put or a Delete.
@@ -79,7 +88,7 @@ func (x *row) put(ts mvcc.TS, raw []byte) {
 	if !found {
 		x.writes = slices.Insert(x.writes, i, version{})
 	}
-	x.writes[i] = version{ts, raw, w}
+	x.writes[i] = newVersion(ts, raw, w)
 }
 
 func (x *row) setValue(start mvcc.TS, value []byte) {

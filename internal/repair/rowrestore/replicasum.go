@@ -203,7 +203,7 @@ func (h *replicaSum) addWrites(span keyrange.Span) error {
 		replacedSince := superseded && h.q.Since > h.q.SafePoint
 		oldPutCounts := visibleAtHorizon && !replacedSince
 		counts := r.TS > horizon || oldPutCounts
-		if (version{Write: w}).changesRow() {
+		if (version{Type: w.Type}).changesRow() {
 			superseded, supersededAtHorizon = true, r.TS <= horizon
 		}
 		if !counts {

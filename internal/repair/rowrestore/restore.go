@@ -251,7 +251,7 @@ func (x *restorePass) restoreWrites() error {
 			return x.redo(scan.CFWrite, p.Kind(), p.User(), p.Value(), have)
 		}
 		// afterRewinds clears a gc_fence that points to a version which a rewind has deleted.
-		v := version{ts, afterRewinds(x.rewinds, ts, p.Value()), w}
+		v := newVersion(ts, afterRewinds(x.rewinds, ts, p.Value()), w)
 		if have.supersedes(v) {
 			return nil
 		}
@@ -260,7 +260,7 @@ func (x *restorePass) restoreWrites() error {
 		switch {
 		case have.tombstone || bytes.Equal(row, collected):
 			state = valueDeleted
-		case v.NeedsDefault():
+		case v.hasLongValue:
 			if state, err = x.restoreValue(row, v.StartTS); err != nil {
 				return err
 			}
@@ -280,7 +280,7 @@ func (x *restorePass) restoreWrites() error {
 // higher rank.
 func (r storedRecord) supersedes(logged version) bool {
 	stored, err := mvcc.ParseWrite(r.value)
-	return r.exists && err == nil && logged.rank() <= (version{Write: stored}).rank()
+	return r.exists && err == nil && logged.rank() <= newVersion(0, nil, stored).rank()
 }
 
 // restoreLocks restores the locks, and deletes those that have ended.

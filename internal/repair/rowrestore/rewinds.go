@@ -71,7 +71,7 @@ func (x *restorePass) findRewinds() (err error) {
 		if p.Kind() != ikey.KindPut || parseErr != nil {
 			return nil
 		}
-		if !(version{Write: w}).changesRow() || isRewound(x.rewinds, ts) {
+		if !(version{Type: w.Type}).changesRow() || isRewound(x.rewinds, ts) {
 			return nil
 		}
 		// The versions of a row come newest first.
