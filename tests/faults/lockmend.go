@@ -38,9 +38,10 @@ func (p *person) judgeLockMends() {
 
 // judgeLockMend demands that a mend commits the lock, or refuses and keeps it.
 func (p *person) judgeLockMend(mem *vfs.MemFS, dir string, args []string) {
-	wasLocked, _ := p.readForgottenLock(mem, dir)
+	before, _ := p.readLockedRow(mem, dir)
 	s := p.runOn(mem, 0, args)
-	isLocked, isCommitted := p.readForgottenLock(mem, dir)
+	after, committed := p.readLockedRow(mem, dir)
+	wasLocked, isLocked, isCommitted := before != 0, after != 0, committed[before]
 	switch {
 	case s.status == 1 && s.says("unresolved-locks") && isLocked == wasLocked:
 	case s.status != 0:
@@ -50,17 +51,26 @@ func (p *person) judgeLockMend(mem *vfs.MemFS, dir string, args []string) {
 	}
 }
 
-// readForgottenLock tells whether a replica on a store has the lock of the lull, and its commit.
-func (p *person) readForgottenLock(mem *vfs.MemFS, dir string) (isLocked, isCommitted bool) {
+// readLockedRow reads the row of the lull's lock on a store. It returns the start_ts of its lock, 0
+// without one, and the start_ts of its true versions. A store that was down can have the lock of an
+// earlier transaction there.
+func (p *person) readLockedRow(mem *vfs.MemFS, dir string) (locked mvcc.TS,
+	committed map[mvcc.TS]bool) {
 	n, err := load(fixtures.Disk(mem), dir)
 	must(p.t, err)
 	defer n.Close()
-	lock := p.life.lull.forgotten
-	version := p.life.history.at(lock.row, mvcc.MaxTS)
+	row := p.life.lull.forgotten.row
+	committed = map[mvcc.TS]bool{}
 	for _, r := range n.replicas {
 		records := n.recordsIn(r.Region)
-		isLocked = isLocked || records[slot{scan.CFLock, lock.row}] != ""
-		isCommitted = isCommitted || records[writeSlot(lock.row, version.commit)] != ""
+		if raw := records[slot{scan.CFLock, row}]; raw != "" {
+			lock, err := mvcc.ParseLock([]byte(raw))
+			must(p.t, err)
+			locked = lock.StartTS
+		}
+		for _, v := range p.life.history[row] {
+			committed[v.start] = committed[v.start] || records[writeSlot(row, v.commit)] != ""
+		}
 	}
-	return isLocked, isCommitted
+	return locked, committed
 }
