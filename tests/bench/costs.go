@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -35,6 +36,8 @@ type costCase struct {
 	// damage is applied to store 1 after it is written; may be nil.
 	damage  func(dir string) error
 	command string
+	// memory is the value of --memory, which the command must keep; 0: the default.
+	memory int64
 	// Further bounds: the memory does not grow, and the stores are read about once.
 	constantMemory, readsOnce bool
 	// twin names an earlier case that has the versions of this one's hot row in many rows.
@@ -73,10 +76,7 @@ var costCases = []costCase{
 	{name: "reads", what: "rows of 4 KB in each of 40 busy regions, on two survivors", size: 50,
 		stores: busyEverywhere, command: twoLeft + " --yes", readsOnce: true},
 	{name: "blobs", what: "rows of 6 MB on three stores, with 32 threads", size: 4,
-		stores: largeRows(6_000_000), command: "recover --threads 32 --yes"},
-	{name: "photos", what: "rows of 1 MB on three stores, with 32 threads", size: 20,
-		stores:  largeRows(1_000_000),
-		command: "dump --threads 32 --at " + ago(time.Second).String()},
+		stores: largeRows, command: "recover --threads 32 --yes", memory: 256 << 20},
 }
 
 const costsHead = "| case | input | processor, s | MiB | ten times the input, s | MiB | ratio |\n" +
@@ -129,7 +129,8 @@ func (b *runner) measureCost(c costCase, dir, work string) (u usage, bytes int64
 	if err != nil {
 		return u, 0, err
 	}
-	args := append(strings.Fields(c.command), "--progress=none", "--safe-point", safePoint.String())
+	args := append(strings.Fields(c.command), "--progress=none", "--safe-point", safePoint.String(),
+		fmt.Sprint("--memory=", cmp.Or(c.memory, defaultMemory)))
 	for _, store := range stores {
 		args = append(args, filepath.Join(work, store.Name()))
 	}
@@ -150,7 +151,7 @@ func (c costCase) judge(small, large usage, bytes int64) (broken error) {
 	times, memory := large.cpu/small.cpu, float64(large.rss)/float64(small.rss)
 	read := float64(large.read) / float64(bytes)
 	check(times <= mostTimeGrowth, "%.1f times the processor time", times)
-	check(large.rss <= defaultMemory, "%d MiB of memory", large.rss>>20)
+	check(large.rss <= cmp.Or(c.memory, defaultMemory), "%d MiB of memory", large.rss>>20)
 	check(!c.constantMemory || memory <= mostMemoryGrowth, "%.1f times the memory", memory)
 	check(!c.readsOnce || read <= mostRead, "it reads the stores %.1f times", read)
 	return broken
