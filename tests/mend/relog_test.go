@@ -204,7 +204,7 @@ func rewound(t testing.TB, to uint64, discard bool) *world {
 		SafePoint: &never, Options: rewrite.Options{T: mvcc.TS(to), Threads: 2, Now: now}})
 	must(t, err)
 	if discard {
-		b, err := undo.Discard(fs, w.dir, undo.Options{})
+		b, err := undo.Discard(fs, w.dir, undo.Options{Force: resets.WithoutRows})
 		must(t, err)
 		// As after a second discard, only the marks are left.
 		must(t, w.mem.RemoveAll(w.path(journal.RecordPrefix+b.RepairID)))
