@@ -323,6 +323,7 @@ func TestSeedsOfOffers(t *testing.T) {
 	for name, seed := range map[string]string{
 		"the offer is below a safe point that nobody has stated": "young:11200028/1,4",
 		"a replica has a lock, and no commit":                    "young:11200110/2",
+		"the offer is below the safe point of a whole cluster":   "young:nolull:12400175/3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

@@ -102,14 +102,15 @@ func (la *Analysis) classifyDoubts(verdict *report.Consistency, ends *recoverypo
 }
 
 // likeliestLag returns the T to offer for some doubts of the class doubtSilent; 0 if all are below
-// the GC safe point. That limit does not hold if even the newest kept commit is below it: these
-// stores were cut off, and GC may never have reached them.
+// the GC safe point. That limit does not hold if stores are lost, and even the newest kept commit is
+// below it: the survivors were cut off, and GC may never have reached them.
 func (la *Analysis) likeliestLag(suspects []*doubt, ends *recoverypoint.Time,
 	newestKept mvcc.TS) mvcc.TS {
 	safePoint, _, _ := la.SafePoint()
+	wereCutOff := newestKept < safePoint && len(la.Opt.FailedStores) > 0
 	byRange := map[*decide.AssignedRange]mvcc.TS{}
 	for _, d := range suspects {
-		if t := ends.At(d.assigned.Start).Suspected; t >= safePoint || newestKept < safePoint {
+		if t := ends.At(d.assigned.Start).Suspected; t >= safePoint || wereCutOff {
 			byRange[d.assigned] = t
 		}
 	}
