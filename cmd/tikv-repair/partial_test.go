@@ -128,6 +128,7 @@ func TestSeedsOfPartialOutages(t *testing.T) {
 		"compacted logs hide the service after 11 minutes":  "young:serving:4",
 		"a lost write outside of tables is no loss":         "young:nolull:serving:10",
 		"GC has destroyed the value of an unapplied commit": "young:nolull:serving:9100924",
+		"no survivor has a key of the missed transactions":  "young:weighing:12500143",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

@@ -19,7 +19,13 @@ func (p *person) saveLater(end screen) (file []byte) {
 	s := p.runOn(mem, 0, slices.Concat([]string{"deleted-rows", "-o", "/later.jsonl"}, p.dirs()))
 	p.runs = runs
 	name := printedReceipt.FindStringSubmatch(end.stdout)
-	if s.status != 0 {
+	var immediate []byte
+	if name != nil {
+		immediate = store{p.t, p.mem, ""}.read(name[1])
+	}
+	// Status 2 is true if the repair itself could not read a previous version.
+	isIncomplete := s.status == 2 && bytes.Contains(immediate, []byte(`"before_unreadable"`))
+	if s.status != 0 && !isIncomplete {
 		if name != nil || p.undamaged() {
 			p.find(wrongLaterFile, "deleted-rows ends with %d: %.300s", s.status, s.lastError())
 		}
@@ -30,7 +36,7 @@ func (p *person) saveLater(end screen) (file []byte) {
 		return file
 	}
 	got := bytes.Split(file, []byte("\n"))
-	for i, want := range bytes.Split(store{p.t, p.mem, ""}.read(name[1]), []byte("\n")) {
+	for i, want := range bytes.Split(immediate, []byte("\n")) {
 		if !bytes.Equal(got[i], want) {
 			p.find(wrongLaterFile, "line %d is\n%.900s\nand not\n%.900s", i+1, got[i], want)
 			break

@@ -71,7 +71,7 @@ func (v *verdict) judgeChoice() {
 	if hasLateFault && p.after == (aftermath{}) {
 		return // any other fault can be the reason for the choice
 	}
-	rows, cured := p.costOfRewind(v.at)
+	rows, cured := v.costOfRewind(v.at)
 	// After a late fault, no file shows that the commits of the last minute are consistent. After a
 	// short wait, none shows that the lost stores had died before the last seconds.
 	last := p.served[len(p.served)-1].commit
@@ -81,7 +81,10 @@ func (v *verdict) judgeChoice() {
 		v.find(costlierChoice, "it deletes the commits of %d rows, and cures %d transactions", rows,
 			cured)
 	}
-	rows, all := p.costOfRewind(0)
+	rows, all := v.costOfRewind(0)
+	if caps := v.life.age.caps; caps != 0 {
+		all = min(all, caps) // the stores report no more proofs
+	}
 	if left := all - cured; left > rows && v.readStatements()[0].Plan.Consistency.Torn > 1 {
 		v.find(costlierChoice, "it keeps %d partial transactions, for the commits of %d rows", left,
 			rows)
@@ -89,16 +92,21 @@ func (v *verdict) judgeChoice() {
 }
 
 // costOfRewind counts the rows of the wait whose commits a rewind deletes, and the partial
-// transactions that it cures.
-func (p *partialOutage) costOfRewind(t mvcc.TS) (rows, cured int) {
+// transactions that it cures. A commit of which no survivor has a key is gone with either choice.
+func (v *verdict) costOfRewind(t mvcc.TS) (rows, cured int) {
+	holdings := v.holdings()
+	isDeleted := func(commit mvcc.TS) bool {
+		return commit > t && slices.ContainsFunc(holdings,
+			func(h holding) bool { return slices.Contains(h.has, commit) })
+	}
 	deleted := map[string]bool{}
-	for _, c := range p.served {
-		if c.commit > t {
+	for _, c := range v.life.partial.served {
+		if isDeleted(c.commit) {
 			deleted[c.row] = true
 		}
 	}
-	for _, commit := range p.partial {
-		if commit > t {
+	for _, commit := range v.life.partial.partial {
+		if isDeleted(commit) {
 			cured++
 		}
 	}
