@@ -178,3 +178,26 @@ func TestHistoryCountsTheRowsThatItDoesNotList(t *testing.T) {
 	out, _ = s.run(2, history, s.dirs...)
 	s.wantTexts(out, fmt.Sprintf("smallest transactions, with %d rows", listed.UnlistedRows))
 }
+
+// With shrunk caps, the few locks of a fixture count as many, so that only those of the table are
+// judged. That changes neither the rows nor the status.
+func TestOneTableAmongManyLocks(t *testing.T) {
+	for name, tables := range map[string][]string{
+		"tidb-served-on":   {"transfers0", "accounts1", "accounts3 --where-handle 5..9"},
+		"tidb-torn-in-job": {"accounts", "transfers", "notes"},
+	} {
+		mem, dirs := fixtures.Mem(t, name), fixtures.Stores(t, name)
+		for _, table := range tables {
+			line := "dump --format csv --at " + farAhead + " --table *." + table
+			want := read(t, mem, line, dirs...)
+			restore := limits.Shrink(1)
+			got := read(t, mem, line, dirs...)
+			sameOnHosts(t, mem, dirs, line)
+			restore()
+			if got.out != want.out || got.status != want.status || want.out == "" {
+				t.Errorf("%s: status %d, and not %d\n%s\n%s", line, got.status, want.status,
+					got.talk, want.talk)
+			}
+		}
+	}
+}

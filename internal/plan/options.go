@@ -35,6 +35,8 @@ type Options struct {
 	// questions, or with FindsT, is then an outline: only its questions, its problems and its
 	// Consistency count. With many regions, the rest would take most of the memory.
 	MayOutline bool
+	// NoCounters skips the check of TiDB's counters, which reads the edges of all tables.
+	NoCounters bool
 	// Found gives the second plan the verdict of the first. At sets it together with ToTS.
 	Found *report.Consistency
 	// Outage is that of a first plan without a rewind, if there was one. A plan with a rewind does

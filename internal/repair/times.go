@@ -36,17 +36,6 @@ func FindConsistent(reports Reports) (*report.Consistency, error) {
 	return p.Consistency, nil
 }
 
-// Survey plans from the reports alone. Nobody has searched the stores for damage or compared them,
-// so the plan must not be applied.
-func Survey(reports Reports, pd []*report.PDReport, o plan.Options) (*plan.Plan, error) {
-	in := report.Input{PD: pd}
-	if err := reports.collect(&in, collect.Options{}); err != nil {
-		return nil, err
-	}
-	o.PlanID = "read"
-	return planWithAnswers(&in, o, reports.collect)
-}
-
 // FindJobs returns the periods in which a DDL job, an import or a restore was running. A rewind of
 // these stores refuses a T in such a period.
 func FindJobs(reports Reports) ([]report.JobPeriod, error) {

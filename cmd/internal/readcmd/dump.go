@@ -174,7 +174,8 @@ func (a *App) dumpTables(cmd *cobra.Command, dirs []string, o *dumpOptions) erro
 	if err != nil {
 		return err
 	}
-	query := tableQuery{readTS: request.at, patterns: o.tables, withDropped: o.dropped}
+	query := tableQuery{readTS: request.at, patterns: o.tables, handles: o.handles,
+		withDropped: o.dropped}
 	request.findSpans = a.spanFinderOf(cmd, query)
 	return a.withRows(cmd.Context(), dirs, request, func(stores export.Stores) error {
 		c, tables, err := a.openTables(cmd, stores, query)

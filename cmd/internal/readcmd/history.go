@@ -25,7 +25,8 @@ func (a *App) historyCmd() *cobra.Command {
 			return err
 		}
 		query := tableQuery{readTS: t2, since: t1, patterns: patterns, withNameless: true}
-		request := rowRequest{since: t1, at: t2, findSpans: a.spanFinderOfWrites(cmd, query, keys)}
+		request := rowRequest{since: t1, at: t2, findSpans: a.spanFinderOfWrites(cmd, query, keys),
+			followsTransactions: a.Verbose}
 		return a.withRows(cmd.Context(), args, request, func(stores export.Stores) error {
 			if err := refuseIfUnversioned("count the writes", stores, args); err != nil {
 				return err

@@ -29,8 +29,10 @@ type rowRequest struct {
 	since, at mvcc.TS
 	// isNewest tells that no commit is after at, so that GC has deleted no row of that time.
 	isNewest bool
-	// findSpans limits the comparison of the replicas; nil: all keys.
-	findSpans spanFinder
+	// findSpans limits the comparison of the replicas; nil: all keys. It also limits the locks that
+	// are judged, unless the command follows transactions into other tables.
+	findSpans           spanFinder
+	followsTransactions bool
 	// reverts tells that the output will change a running cluster. It must then not rely on rows
 	// whose region records are lost, and needs the raft logs.
 	reverts bool
@@ -44,7 +46,18 @@ func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	do func(export.Stores) error) error {
 	dirs, pdDirs := a.splitReadDirs(dirs)
 	mode := datadir.OpenMode{Strays: !r.reverts, NeedsLog: r.reverts, Judged: true}
-	lags := a.surveyLags(ctx, dirs)
+	var findKeys func() []cluster.Span
+	if r.findSpans != nil && !r.followsTransactions && !r.reverts {
+		findKeys = func() (spans []cluster.Span) {
+			// After an error, all keys count. The read itself then reports it.
+			_ = a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {
+				spans, err = findSpansToRead(ctx, stores, rowRequest{findSpans: r.findSpans})
+				return err
+			})
+			return spans
+		}
+	}
+	lags := a.surveyLags(ctx, dirs, findKeys)
 	defer closeLocal(lags.stores)
 	return a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {
 		known := r.known
@@ -116,14 +129,16 @@ func (a *App) reportVerdict(verdict export.Completeness) error {
 // lagSurvey is the planner's answer.
 type lagSurvey struct {
 	lags, unproven *plan.Losses
-	err            error // why the planner cannot tell
+	unread         []cluster.Span // the keys that it has left out
+	err            error          // why the planner cannot tell
 	// stores keep the logs that the survey has read. Close them after the rows are read.
 	stores []rpc.Client
 }
 
 // surveyLags asks the planner. Call it before the stores are opened for reading, so that no store
-// is in memory twice.
-func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
+// is in memory twice. findKeys is for repair.SurveyFor.
+func (a *App) surveyLags(ctx context.Context, dirs []string,
+	findKeys func() []cluster.Span) lagSurvey {
 	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return lagSurvey{err: err}
@@ -137,13 +152,13 @@ func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
 	if err != nil {
 		return lagSurvey{err: err, stores: stores}
 	}
-	p, err := repair.Survey(datadir.ReportsOf(ctx, stores), nil,
+	p, unread, err := repair.SurveyFor(findKeys, datadir.ReportsOf(ctx, stores), nil,
 		plan.Options{Running: slices.Contains(running, true), MayOutline: true})
 	if err != nil {
 		return lagSurvey{err: err, stores: stores}
 	}
 	return lagSurvey{lags: choice.SuspectedLags(p), unproven: choice.UnprovenRanges(p),
-		stores: stores}
+		unread: unread, stores: stores}
 }
 
 // openWithLags is cluster.Open with the result of a survey. A failed survey is no error, because
@@ -151,6 +166,7 @@ func (a *App) surveyLags(ctx context.Context, dirs []string) lagSurvey {
 func (a *App) openWithLags(ctx context.Context, stores []rpc.Client, o cluster.Options,
 	survey lagSurvey) (*cluster.Cluster, error) {
 	o.Lags, o.Unproven = survey.lags, cmp.Or(survey.unproven, new(plan.Losses))
+	o.Unread = survey.unread
 	c, err := cluster.Open(ctx, stores, o)
 	if err == nil && survey.err != nil && c.Raw.Versioned() && lacksMajority(c) {
 		a.Warn("cannot tell whether single regions lag: %s", errs.Reason(survey.err))

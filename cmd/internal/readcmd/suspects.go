@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // This file keeps the readers from printing the rows of a wrong replica. It compares the replicas
@@ -40,7 +41,7 @@ func spanFinderOfKeys(lower, upper []byte) spanFinder {
 func (a *App) findSuspects(ctx context.Context, stores []rpc.Client, r rowRequest,
 	o *cluster.Options, known *export.Known) error {
 	options := a.compareOptionsFor(r)
-	spans, err := findSpansToCompare(ctx, stores, r)
+	spans, err := findSpansToRead(ctx, stores, r)
 	if err != nil {
 		return err
 	}
@@ -90,14 +91,18 @@ func (a *App) compareOptionsFor(r rowRequest) compare.Options {
 	return o
 }
 
-// findSpansToCompare looks at the cluster as it is, with no replica compared yet. It returns nil
+// findSpansToRead looks at the cluster as it is, with no replica compared yet. It returns nil
 // for all keys.
-func findSpansToCompare(ctx context.Context, stores []rpc.Client,
+func findSpansToRead(ctx context.Context, stores []rpc.Client,
 	r rowRequest) ([]cluster.Span, error) {
 	if r.findSpans == nil && r.since == 0 {
 		return nil, nil
 	}
-	c, err := cluster.Open(ctx, stores, cluster.Options{})
+	var o cluster.Options
+	if r.since == 0 { // then only the schema is read
+		o.Unread = []cluster.Span{scan.SpanOf([]byte("t"), []byte("u"))}
+	}
+	c, err := cluster.Open(ctx, stores, o)
 	if err != nil {
 		return nil, err
 	}

@@ -24,6 +24,7 @@ type tableQuery struct {
 	// since adds the tables that have existed after this time, and are gone at readTS; 0: none.
 	since    mvcc.TS
 	patterns []string // the values of --table; none: all tables
+	handles  string   // the value of --where-handle
 	// withDropped adds the dropped tables whose rows are still there.
 	withDropped bool
 	// withNameless adds the tables whose schema cannot be read, unless there are patterns.
@@ -52,7 +53,7 @@ func (a *App) spanFinderOf(cmd *cobra.Command, query tableQuery) spanFinder {
 	}
 	return func(stores *cluster.Cluster) []cluster.Span {
 		c, tables, err := a.selectTables(cmd, export.Stores{Cluster: stores}, query)
-		if err != nil {
+		if err != nil || c.Where(query.handles) != nil {
 			// The schema may have come from a wrong replica, so compare all rows. The command then
 			// reads the schema again, and reports the error if it remains.
 			return nil

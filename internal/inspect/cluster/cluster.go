@@ -38,6 +38,7 @@ type Cluster struct {
 	lags   lagLists
 	// unconfirmed are the flaws of Options.Unconfirmed.
 	unconfirmed []Flaw
+	unread      []Span // of the Options
 	// rankReplicas sets regions, ranges and layers. regions has all replicas by region id.
 	regions map[uint64][]storeReplica
 	// ranges divides the key space, in key order, and has the replicas of each range.
@@ -97,6 +98,9 @@ type Options struct {
 	Unproven *plan.Losses `json:"-"`
 	// Unconfirmed are the rows in which replicas differ, and whose winning value may be wrong.
 	Unconfirmed []plan.LossRange `json:"-"`
+	// Unread are sorted keys that the caller does not expect to read. Their locks are not judged,
+	// so they have the flaw Unproven.
+	Unread []Span `json:"-"`
 }
 
 // Suspect says why the rows of a replica may be wrong.
@@ -112,7 +116,8 @@ func Open(ctx context.Context, stores []rpc.Client, o Options) (*Cluster, error)
 	c := &Cluster{perHost: len(stores), lags: lagLists{isPlanned: o.Lags != nil,
 		suspected: flawsOfLags(o.Lags, Unreached), unproven: flawsOfLags(o.Unproven, Unproven),
 		wantsProof: o.Unproven != nil},
-		unconfirmed: flawsOfLags(&plan.Losses{Ranges: o.Unconfirmed}, Unconfirmed)}
+		unconfirmed: flawsOfLags(&plan.Losses{Ranges: o.Unconfirmed}, Unconfirmed),
+		unread:      o.Unread}
 	if o.InTurn {
 		c.perHost = rpc.InTurn
 	}

@@ -74,6 +74,9 @@ func (s *Snapshot) Flaws(spans ...Span) []Flaw {
 				all = append(all, s.lagFlaws(r, r.Within(span))...)
 			}
 		}
+		for _, keys := range keyrange.Overlapping(s.unread, span) {
+			all = append(all, Flaw{Span: keys.Within(span), Kind: Unproven})
+		}
 		for _, f := range met {
 			f.Span = f.Within(span)
 			if !f.Empty() {

@@ -42,6 +42,14 @@ type Locked struct {
 	// nothing if there are none.
 	Keys int
 	Span Span
+	// IsRead tells that one of its locks is outside of lockQuery.Unread.
+	IsRead bool
+}
+
+// lockQuery asks for Locked. Unread is that of the Options.
+type lockQuery struct {
+	Query
+	Unread []Span
 }
 
 // commitSearch asks for the commits in (After, Until] of some transactions. Starts has their
@@ -72,7 +80,7 @@ func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot
 	served, locked := c.chunks(bestLayer, scan.SpanOf(nil, nil)), make([][]Locked, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
 		spans, _ := spansOn(m, served)
-		locked[i], err = askLocks.Of(ctx, m, Query{t, spans})
+		locked[i], err = askLocks.Of(ctx, m, lockQuery{Query{t, spans}, c.unread})
 		return err
 	})
 	if err != nil {
@@ -87,6 +95,7 @@ func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot
 			all = append(all, &list[i])
 		}
 	}
+	all = sortRead(all)
 	verdicts, err := s.judge(ctx, all)
 	if err != nil {
 		return nil, err
@@ -113,6 +122,18 @@ func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot
 	})
 }
 
+// sortRead sorts transactions, and drops those that have IsRead on no store.
+func sortRead(all []*Locked) []*Locked {
+	slices.SortFunc(all, func(a, b *Locked) int { return a.Txn.Compare(b.Txn) })
+	for i, l := range all {
+		for before := i - 1; before >= 0 && all[before].Txn == l.Txn; before-- {
+			l.IsRead = l.IsRead || all[before].IsRead
+			all[before].IsRead = l.IsRead
+		}
+	}
+	return slices.DeleteFunc(all, func(l *Locked) bool { return !l.IsRead })
+}
+
 // Undecided returns the locks in the spans whose outcome no store knows; nil if there are none.
 // Their rows are read as if the transactions had not committed.
 func (s *Snapshot) Undecided(spans []Span) *problem.UnresolvedLocks {
@@ -136,14 +157,13 @@ func (s *Snapshot) Undecided(spans []Span) *problem.UnresolvedLocks {
 const batchSize = 2048
 
 // judge returns the verdicts of the transactions that have committed, or whose outcome is unknown.
-// The others are not in the result.
+// The others are not in the result. locked must be sorted.
 //
 // It first judges by lookups of single keys, such as the primary key. If that leaves transactions
 // open, it searches all keys for their commit records. That search is expensive, so it runs once
 // for all of them. The transactions with such a record are then judged again.
 func (s *Snapshot) judge(ctx context.Context, locked []*Locked) (map[mvcc.TxnKey]txn.Status,
 	error) {
-	slices.SortFunc(locked, func(a, b *Locked) int { return a.Txn.Compare(b.Txn) })
 	verdicts := map[mvcc.TxnKey]txn.Status{}
 	open, err := s.judgeBatches(ctx, locked, nil, verdicts)
 	if err != nil || len(open) == 0 {
@@ -292,7 +312,7 @@ func (s *Snapshot) searchCommits(ctx context.Context, starts []mvcc.TS) (map[mvc
 
 // listLocked returns the transactions that have prewritten locks. The spans must be sorted. It
 // leaves out the transactions that began at or after q.T.
-func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error) {
+func (l *Local) listLocked(_ context.Context, q lockQuery) (out []Locked, err error) {
 	if !l.raw.Versioned() {
 		return nil, nil
 	}
@@ -311,6 +331,7 @@ func (l *Local) listLocked(_ context.Context, q Query) (out []Locked, err error)
 			t, key := &out[places[k]], keySpan(mvcc.LockKey(at.User))
 			t.ForUpdateTS = max(t.ForUpdateTS, lock.ForUpdateTS)
 			t.MinCommitTS = max(t.MinCommitTS, lock.MinCommitTS)
+			t.IsRead = t.IsRead || !keyrange.HasKey(q.Unread, key.Start)
 			if !Overlap(q.Spans, key) {
 				continue
 			}

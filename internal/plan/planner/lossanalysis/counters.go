@@ -77,7 +77,7 @@ type tableCounter struct {
 func (la *Analysis) checkCounters(late lateKeys) (*restart.Counters, decide.Lags) {
 	// The check needs a TiDB and all stores. A counter can be behind only if the schema may lack a
 	// write, or if a rewind keeps rows that came after T (late).
-	if len(la.Reports.Tables) == 0 || la.Alone() {
+	if len(la.Reports.Tables) == 0 || la.Alone() || la.Opt.NoCounters {
 		return nil, nil
 	}
 	mayBeBehind := !late.isEmpty() || la.doubtsCountersIn(keyrange.SchemaSpan)
