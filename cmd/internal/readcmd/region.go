@@ -85,12 +85,12 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	}
 	a.setQuorums(ctx, all)
 	var out []render.StoreRegions
-	var raftErr error
+	var damage error
 	found, blockingStart, lacksQuorum := 0, 0, false
 	for i, r := range all {
 		one := render.StoreRegions{Dir: stores[i].Name, ClusterID: r.ClusterID, StoreID: r.StoreID,
 			Regions: r.Regions}
-		raftErr = cmp.Or(raftErr, stores[i].Unpack(r.RaftErr))
+		damage = cmp.Or(damage, stores[i].Unpack(r.Damage))
 		found += len(one.Regions)
 		for _, r := range one.Regions {
 			if r.Verdict.Starts == describe.StartsNo {
@@ -116,8 +116,8 @@ func (a *App) printRegions(ctx context.Context, dirs []string, o *regionOptions)
 	switch {
 	case err != nil:
 		return err
-	case raftErr != nil:
-		return raftErr
+	case damage != nil:
+		return damage
 	case missing && len(a.Nodes.Cluster.GoneStores()) > 0:
 		return &errs.Error{Class: errs.ErrIO, Op: "region",
 			Reason: "none of the stores that answer has such a region" + describeKeyOf(q),

@@ -43,7 +43,8 @@ func (all sizedRegions) share(size uint64) {
 }
 
 // EstimateSizes sets Bytes for the live ones among some regions. It counts compressed SSTs and the
-// write-ahead logs, but not Titan's blob files, and reads no data block.
+// write-ahead logs, but not Titan's blob files, and reads no data block. If a file is damaged, it
+// sets all sizes, less exactly, and returns the first damage.
 func (s *Store) EstimateSizes(regions []*describe.RegionInfo) error {
 	wanted := map[uint64]*describe.RegionInfo{}
 	for _, info := range regions {
@@ -63,40 +64,43 @@ func (s *Store) EstimateSizes(regions []*describe.RegionInfo) error {
 		all = append(all, sized)
 	}
 	slices.SortFunc(all, func(a, b sizedRegion) int { return bytes.Compare(a.lower, b.lower) })
+	var damage error
 	for _, name := range []string{scan.CFDefault, scan.CFWrite, scan.CFLock} {
 		cf := s.store.DB.CF(name)
 		err := s.store.DB.ReadStrictly(func() error {
-			all.addSSTs(cf)
-			return all.addLog(cf)
+			return cmp.Or(all.addSSTs(cf), all.addLog(cf))
 		})
 		if errs.IgnoreUnreadable(err) != nil {
 			return err
 		}
+		damage = cmp.Or(damage, err)
 	}
-	return nil
+	return damage
 }
 
 // addSSTs divides the SSTs among the regions. Of those that span several regions, the largest are
-// divided by their indexes, and the others evenly.
-func (all sizedRegions) addSSTs(cf *rocks.CF) {
+// divided by their indexes, and the others evenly, like those that cannot be opened.
+func (all sizedRegions) addSSTs(cf *rocks.CF) (first error) {
 	files, opened := slices.Clone(cf.Files()), 0
 	slices.SortFunc(files, func(a, b rocks.LevelFile) int { return cmp.Compare(b.Size, a.Size) })
 	for _, f := range files {
 		regions := all.between(f.Smallest.User, f.Largest.User)
 		isWanted := slices.ContainsFunc(regions, func(r sizedRegion) bool { return r.bytes != nil })
-		if isWanted && len(regions) > 1 && opened < maxIndexes && regions.addBlocks(cf, f) {
+		if isWanted && len(regions) > 1 && opened < maxIndexes {
 			opened++
+			first = cmp.Or(first, regions.addBlocks(cf, f))
 		} else {
 			regions.share(f.Size)
 		}
 	}
+	return first
 }
 
-// addBlocks returns false if the SST cannot be opened.
-func (all sizedRegions) addBlocks(cf *rocks.CF, f rocks.LevelFile) bool {
+func (all sizedRegions) addBlocks(cf *rocks.CF, f rocks.LevelFile) error {
 	table, done, err := cf.Table(f.FileMeta)
 	if err != nil {
-		return false
+		all.share(f.Size)
+		return err
 	}
 	defer done()
 	first := f.Smallest.User
@@ -104,7 +108,7 @@ func (all sizedRegions) addBlocks(cf *rocks.CF, f rocks.LevelFile) bool {
 		all.between(first, block.Separator).share(block.Size)
 		first = block.Separator
 	}
-	return true
+	return nil
 }
 
 func (all sizedRegions) addLog(cf *rocks.CF) error {

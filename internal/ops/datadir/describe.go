@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -49,7 +50,7 @@ func inspectOne(a job, _ context.Context, _ rpc.Empty) (*describe.Inspection, er
 type RegionsRead struct {
 	describe.StoreRegions
 	ClusterID uint64
-	RaftErr   *errs.Portable
+	Damage    *errs.Portable // of the raft store, or of a file whose sizes were needed
 }
 
 type RegionQuery struct {
@@ -59,7 +60,7 @@ type RegionQuery struct {
 
 var AskRegions = rpc.New("region", readRegions)
 
-// readRegions reads the regions of one store. If the raft store is damaged, it sets RaftErr and
+// readRegions reads the regions of one store. If the raft store is damaged, it sets Damage and
 // reads only the key-value database.
 func readRegions(a job, ctx context.Context, q RegionQuery) (r RegionsRead, err error) {
 	s, err := a.openStore(a.Dir, a.tolerantOptions())
@@ -68,7 +69,7 @@ func readRegions(a job, ctx context.Context, q RegionQuery) (r RegionsRead, err 
 		if s, err = a.openStore(a.Dir, a.optionsWithoutRaft()); err != nil {
 			return r, first
 		}
-		r.RaftErr = errs.Pack(first)
+		r.Damage = errs.Pack(first)
 	}
 	if err != nil {
 		return r, err
@@ -85,7 +86,10 @@ func readRegions(a job, ctx context.Context, q RegionQuery) (r RegionsRead, err 
 			return r, err
 		}
 	}
-	return r, store.EstimateSizes(r.Regions)
+	if err = store.EstimateSizes(r.Regions); errs.Unreadable(err) {
+		r.Damage, err = cmp.Or(r.Damage, errs.Pack(err)), nil
+	}
+	return r, err
 }
 
 // AskSpace lists the deletable files of a store, on its host. A safe point of 0 means unknown.
