@@ -78,10 +78,11 @@ func (c *cluster) checkAll() string {
 	return output
 }
 
-// ending returns the command with which a screen of check ends.
+// ending returns the command that a screen of check recommends. Only alternatives follow it.
 func (c *cluster) ending(output string) []string {
 	c.Helper()
-	line := regexp.MustCompile(`tikv-repair (.+)\s+Result: `).FindStringSubmatch(output)
+	last := regexp.MustCompile(`tikv-repair (.+)(?:\n +or .*)*\s+Result: `)
+	line := last.FindStringSubmatch(output)
 	if line == nil {
 		c.Fatalf("check does not end with a command:\n%s", output)
 	}
