@@ -54,7 +54,7 @@ func spansOfUserTables(tables map[int64]report.TableName) (spans []scan.Span) {
 
 // locksBeside returns all locks of the transactions that may have a key outside of some spans.
 func locksBeside(spans []scan.Span, locks []*report.LockReport) []*report.LockReport {
-	isOutside := func(user raftstate.Key) bool { return !keyrange.HasKey(spans, mvcc.LockKey(user)) }
+	isOutside := func(key raftstate.Key) bool { return !keyrange.HasKey(spans, mvcc.LockKey(key)) }
 	isKept := map[mvcc.TS]bool{}
 	for _, l := range locks {
 		if l.More > 0 || isOutside(l.Key) || isOutside(l.Primary) ||

@@ -102,8 +102,8 @@ func (la *Analysis) classifyDoubts(verdict *report.Consistency, ends *recoverypo
 }
 
 // likeliestLag returns the T to offer for some doubts of the class doubtSilent; 0 if all are below
-// the GC safe point. That limit does not hold if stores are lost, and even the newest kept commit is
-// below it: the survivors were cut off, and GC may never have reached them.
+// the GC safe point. That limit does not hold if stores are lost, and even the newest kept commit
+// is below it: the survivors were cut off, and GC may never have reached them.
 func (la *Analysis) likeliestLag(suspects []*doubt, ends *recoverypoint.Time,
 	newestKept mvcc.TS) mvcc.TS {
 	safePoint, _, _ := la.SafePoint()
