@@ -64,7 +64,7 @@ play() {
 
   cd "$work/mistakes"
   say "5. A shop on TiDB. Somebody has set all prices to 0, and dropped a table. Rewind to an earlier time."
-  run 0 '/^Reset/,/^Transactions/p; /pd-schema/,/next:/p; /^Done/p' reset \
+  run 0 '/^Reset/,/^Transactions/p; /^Done/p' reset \
     --to-ts 2026-12-30T12:48:31.647Z --pd pd --yes store0 store1 store2
   [[ $(total items '$NF') == 125250 && $(total archive 1) == 500 ]]
   echo "  right: the prices add up to 125250, and shop.archive has 500 rows, as TiDB said at that time"
