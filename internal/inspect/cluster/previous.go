@@ -106,16 +106,25 @@ const lookupWeight, rowWeight = 1 << 20, 96
 type lookup struct {
 	versions []Row
 	data     []byte // their keys and values
-	// on has the store for each placeholder; nil: none can answer. keys has the keys of each store.
-	on      []*Member
+	// asked has the previous versions to look up, and keys their keys for each store.
+	asked   []askedVersion
 	keys    map[*Member][][]byte
 	answers streams
+}
+
+// askedVersion is a place in lookup.versions. on is nil if no store can answer.
+type askedVersion struct {
+	place int
+	on    *Member
 }
 
 var errUnproven = errs.Corruptf("", 0, "the previous version may be gone")
 
 // Fill passes the versions of list on to add, and replaces each placeholder by the previous
 // version. If that cannot be proven, Row.Err is set.
+//
+// The newest previous version of all replicas counts. So a placeholder is looked up even if another
+// replica has sent a version: GC or a fault may have taken a newer one from that replica.
 func (p *Previous) Fill(ctx context.Context, list func(add func(*Row) error) error,
 	add func(*Row) error) error {
 	p.Unproven = 0
@@ -130,17 +139,22 @@ func (p *Previous) Fill(ctx context.Context, list func(add func(*Row) error) err
 	}
 	var answered []byte // the last key that has got a previous version
 	err := list(func(v *Row) error {
-		if v.CommitTS <= p.T {
-			if bytes.Equal(v.Key, answered) {
-				return nil // another replica has sent a better one
+		isPrevious := v.CommitTS <= p.T
+		if !isPrevious && len(filling.data)+rowWeight*len(filling.versions) >= lookupWeight {
+			if err := advance(); err != nil {
+				return err
 			}
+		}
+		if !isPrevious || !bytes.Equal(v.Key, answered) {
+			filling.collect(v)
+		}
+		if isPrevious {
 			answered = append(answered[:0], v.Key...)
 		}
-		p.collect(filling, v)
-		if len(filling.data)+rowWeight*len(filling.versions) < lookupWeight {
-			return nil
+		if isPlaceholder(v) {
+			filling.askForLast(p.chooseStore(v.Key))
 		}
-		return advance()
+		return nil
 	})
 	if err == nil {
 		err = advance()
@@ -152,23 +166,24 @@ func (p *Previous) Fill(ctx context.Context, list func(add func(*Row) error) err
 }
 
 // collect copies a version into l. If l.data grows, the earlier versions keep its old array.
-func (p *Previous) collect(l *lookup, v *Row) {
+func (l *lookup) collect(v *Row) {
 	key := len(l.data)
 	value := key + len(v.Key)
 	l.data = append(append(l.data, v.Key...), v.Value...)
 	copied := *v
 	copied.Key, copied.Value = l.data[key:value], l.data[value:]
 	l.versions = append(l.versions, copied)
-	if !isPlaceholder(v) {
-		return
-	}
-	m := p.chooseStore(v.Key)
-	l.on = append(l.on, m)
+}
+
+// askForLast lets m look up the row of the last version.
+func (l *lookup) askForLast(m *Member) {
+	last := len(l.versions) - 1
+	l.asked = append(l.asked, askedVersion{last, m})
 	if m != nil {
 		if l.keys == nil {
 			l.keys = map[*Member][][]byte{}
 		}
-		l.keys[m] = append(l.keys[m], copied.Key)
+		l.keys[m] = append(l.keys[m], l.versions[last].Key)
 	}
 }
 
@@ -196,20 +211,24 @@ func (p *Previous) start(ctx context.Context, l *lookup) {
 
 // finish passes the versions of l to add, and empties l.
 func (p *Previous) finish(l *lookup, add func(*Row) error) error {
-	on := l.on
+	asked := l.asked
+	var found Row
 	for i := range l.versions {
 		v := &l.versions[i]
-		if key := v.Key; isPlaceholder(v) {
-			if on[0] != nil {
-				if _, err := l.answers[on[0]].next(v); err != nil {
+		if key := v.Key; len(asked) > 0 && asked[0].place == i {
+			if m := asked[0].on; m != nil {
+				if _, err := l.answers[m].next(&found); err != nil {
 					return err
 				}
+				if v.CommitTS <= found.CommitTS && found.CommitTS <= p.T {
+					*v = found
+				}
 			}
-			if isPlaceholder(v) || v.CommitTS > p.T {
+			if isPlaceholder(v) {
 				*v = Row{Err: errUnproven}
 				p.Unproven++
 			}
-			v.Key, on = key, on[1:]
+			v.Key, asked = key, asked[1:]
 		}
 		if err := add(v); err != nil {
 			return err
@@ -221,6 +240,6 @@ func (p *Previous) finish(l *lookup, add func(*Row) error) error {
 		}
 	}
 	l.answers.close()
-	*l = lookup{versions: l.versions[:0], data: l.data[:0], on: l.on[:0]}
+	*l = lookup{versions: l.versions[:0], data: l.data[:0], asked: l.asked[:0]}
 	return nil
 }
