@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -94,6 +95,9 @@ func (s *Store) readRegions(fn func(Region) error) error {
 		if !ok || kind != raftstate.KeyRegionState {
 			continue
 		}
+		if err := s.checkSeq(v, id); err != nil {
+			return err
+		}
 		r := Region{ID: id}
 		r.State, err = raftstate.ParseRegionLocalState(v.Value())
 		wrongID := s.options.SkipDamage && r.State.Region.ID != id
@@ -125,6 +129,9 @@ func (s *Store) readApplyState(in *rocks.Stream, region uint64) (*raftstate.Raft
 		// GapAt returns an error if damage may hide the record.
 		return nil, cmp.Or(in.Err(), s.DB.CF(CFRaft).GapAt(key))
 	}
+	if err := s.checkSeq(in, region); err != nil {
+		return nil, err
+	}
 	a, err := raftstate.ParseRaftApplyState(in.Value())
 	if err != nil {
 		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read apply state",
@@ -132,4 +139,17 @@ func (s *Store) readApplyState(in *rocks.Stream, region uint64) (*raftstate.Raft
 			CF:   CFRaft, Region: region, Err: err}
 	}
 	return &a, nil
+}
+
+// checkSeq refuses a record whose sequence number bad memory has raised above that of the database.
+// TiKV would read an older record in its place, and apply log entries again. With SkipDamage, the
+// block of such a record is skipped anyway.
+func (s *Store) checkSeq(in *rocks.Stream, region uint64) error {
+	if s.options.SkipDamage || in.Seq() <= s.DB.LastSeq {
+		return nil
+	}
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "read the records of a region",
+		Path: s.Layout.KVDir, CF: CFRaft, Region: region,
+		Reason: "a sequence number is above the last one of the database",
+		Advice: hint.Say("`check %D`", s.Layout.Dir)}
 }
