@@ -1,6 +1,7 @@
 package decide
 
 import (
+	"bytes"
 	"fmt"
 	"slices"
 
@@ -38,18 +39,21 @@ func (cp *changePlanner) noteDamage(p *report.PeerReport, o outcome, keys keyran
 			continue
 		}
 		// d.Rows is only an estimate of the lost rows. Subtract the rows that the join brings. The
-		// loss is then no longer certain in four cases:
+		// loss is then no longer certain in five cases:
 		//   - The join repairs a part of the span, and all lost rows may have been there.
 		//   - The join brings more than half of the estimate, which may be all that was lost.
 		//   - The other replicas may be complete there: their own damage is not certain.
 		//   - Stores have yet to send their rows.
+		//   - The gap goes on in the next region, whose other replicas may have all lost rows.
 		brought := rowsIn(joined, missing)
 		d.Rows -= brought
 		partlyRepaired := !anyCovers(missing, span)
 		mostlyBrought := d.Rows < brought
 		othersMayHaveAll := len(sources.stillMissing(span, d.CF, certainDamage)) == 0
 		waits := sources != nil && sources.awaitsAnswers
-		if partlyRepaired || mostlyBrought || othersMayHaveAll || waits {
+		goesOn := sources != nil &&
+			bytes.Equal(d.Start, p.Region.StartKey) != bytes.Equal(d.End, p.Region.EndKey)
+		if partlyRepaired || mostlyBrought || othersMayHaveAll || waits || goesOn {
 			d.Certain, d.Rows = false, 0
 		}
 		for _, part := range missing {

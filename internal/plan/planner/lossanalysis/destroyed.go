@@ -24,7 +24,7 @@ import (
 type destroyedPart struct {
 	replicastate.Destroyed
 	object *object // nil: outside
-	// doubtful: no table of the schema at T has these keys, but GC may have deleted its schema.
+	// doubtful: no table of the schema at T has these keys, but that schema may be incomplete.
 	doubtful bool
 	// empty: it is certain that no row of T is left here. markEmpty sets it.
 	empty bool
@@ -146,7 +146,7 @@ func (gc *gcCheck) cutByObject(d replicastate.Destroyed) (parts []destroyedPart)
 	for _, s := range withoutTable {
 		switch {
 		case !gc.schemaCovers(s):
-			add(s, destroyedPart{})
+			add(s, destroyedPart{doubtful: gc.schema != nil && keyrange.TableOf(s.Start) != 0})
 		case gc.mayBeTableLostFromSchema(s):
 			add(s, destroyedPart{doubtful: true})
 		}
