@@ -46,7 +46,8 @@ const (
 //   - partlyLost (only an older version or a lock is missing): a keeper continues the deleted
 //     replica, or the table or index is dropped. If unread is true, replicas that the guard cannot
 //     read may have these rows, which excuses them, too.
-//   - lost: no excuse.
+//   - lost: the table or index is dropped, and the rows are old enough for GC. It may have deleted
+//     only their values so far.
 //   - disputed (a keeper has another record at the same timestamp, without a majority): no excuse.
 func (g *checker) findLosses(ctx context.Context, c *comparison, unread bool) (out []loss,
 	err error) {
@@ -65,8 +66,8 @@ func (g *checker) findLosses(ctx context.Context, c *comparison, unread bool) (o
 			}
 		}
 		dropped := false
+		written := cmp.Or(max(old.Newest, partly.Newest), t.rows[lost].Newest)
 		if old.Rows+partly.Rows+t.rows[lost].Rows > 0 {
-			written := cmp.Or(max(old.Newest, partly.Newest), t.rows[lost].Newest)
 			if dropped, err = g.isDropped(ctx, space, written); err != nil {
 				return nil, err
 			}
@@ -80,7 +81,9 @@ func (g *checker) findLosses(ctx context.Context, c *comparison, unread bool) (o
 			byDoubt[d].add(rows)
 		}
 		seemsDropped := dropped || g.seemsDropped(space.table)
-		add(t.rows[lost], seemsDropped || g.mayLackDeletions(c))
+		if !dropped || t.rows[lost].Newest > min(g.SafePoint, written) {
+			add(t.rows[lost], seemsDropped || g.mayLackDeletions(c))
+		}
 		if !dropped {
 			add(old, seemsDropped || g.mayLackDeletions(c))
 			add(partly, seemsDropped)
