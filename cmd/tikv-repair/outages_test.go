@@ -329,6 +329,26 @@ func TestSeedsOfOffers(t *testing.T) {
 	}
 }
 
+func TestSeedsOfLaterFiles(t *testing.T) {
+	for name, seed := range map[string]string{
+		"GC has taken the previous version from one replica": "nolull:12600714/1,2",
+		"a replica has an older previous version":            "noddl:nolull:12600428/3",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}
+
+func TestSeedsOfFalseLosses(t *testing.T) {
+	for name, seed := range map[string]string{
+		"TiKV cannot see the newest apply state":       "young:nolull:12601998/1",
+		"a gap goes on in the next region":             "young:nolull:12601414/3",
+		"an incomplete schema hides a drop":            "noddl:12601742",
+		"GC has deleted the values of a dropped table": "noddl:nolull:12601714",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}
+
 func TestSeedsOfRewoundRowsWithoutRegion(t *testing.T) {
 	for name, seed := range map[string]string{
 		"no store has a region record":      "young:nolull:12010472",

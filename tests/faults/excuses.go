@@ -181,7 +181,9 @@ func (p *person) isAboutT(name string) bool {
 		return len(p.landed) > 0 || allPass(detailsOf[problem.TornTransactions](v, name),
 			func(torn problem.TornTransactions) bool { return v.mayLookTorn(torn.Since - 1) })
 	case "ingested-after-t":
-		return allPass(detailsOf[problem.IngestedAfterT](&verdict{person: p}, name), l.hasImport)
+		// An operator who has given up T keeps the flag, which then accepts nothing.
+		imports := detailsOf[problem.IngestedAfterT](&verdict{person: p}, name)
+		return len(imports) == 0 || allPass(imports, l.hasImport)
 	}
 	return false
 }

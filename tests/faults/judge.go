@@ -57,7 +57,12 @@ func (p *person) judgeCheck() {
 	if p.withPD {
 		args = append(args, pdDir)
 	}
-	if s := p.run(args...); s.status != 0 {
+	s := p.run(args...)
+	if safePoint := p.life.safePoint; s.status != 0 && s.says("partially committed") &&
+		(&verdict{person: p}).isUnknownGarbage(safePoint-1) {
+		s = p.run(append(args, "--safe-point", safePoint.String())...)
+	}
+	if s.status != 0 {
 		p.find(falseAlarm, "check ends with %d", s.status)
 	}
 }

@@ -115,13 +115,18 @@ func (v *verdict) judgePrice() {
 	if setBy.Torn > 0 && !v.statesSafePoint && v.isUnknownGarbage(v.life.safePoint-1) {
 		return
 	}
-	if slices.ContainsFunc(v.readDisks(), func(d *disk) bool { return d.replicas == nil }) {
-		return // the judge cannot tell what this store lacks
+	if v.hasUnknownReplicas() {
+		return
 	}
 	if lag := v.firstLag(); v.at < before(lag, mostWithoutLag) {
 		v.find(needlessLoss, "T is %s before the first lag or the end; it was set by %+v",
 			lag.Time().Sub(v.at.Time()), setBy)
 	}
+}
+
+// hasUnknownReplicas tells whether the judge cannot tell what some store has.
+func (v *verdict) hasUnknownReplicas() bool {
+	return slices.ContainsFunc(v.readDisks(), func(d *disk) bool { return d.replicas == nil })
 }
 
 // judgeOffers demands that a suspected lag comes with a T, unless GC has passed it. That T must be
@@ -141,7 +146,7 @@ func (v *verdict) judgeOffers() {
 		if earliest >= safePoint {
 			v.find(noOffer, "in %s", c.Silent.Names)
 		}
-	case offered < earliest:
+	case offered < earliest && !v.hasUnknownReplicas():
 		v.find(badOffer, "%d is long before the last writes in %s", offered, c.Silent.Names)
 	case v.knowsSafePoint() && offered < safePoint && safePoint <= min(v.at, v.firstLag()):
 		v.find(badOffer, "%d is below the safe point", offered)
