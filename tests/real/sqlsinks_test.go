@@ -55,7 +55,7 @@ func TestSQLSinkReturnsToT(t *testing.T) {
 		}
 		left := c.resetTo(to)
 		c.startTiCDC()
-		c.pasteLine(c.fillIn(left), `\S*tikv-repair reenter .*`)
+		c.revertSink(left)
 		if !isBehind {
 			c.sink.wantKeyedRows("the sink at T", atT)
 		}
@@ -66,6 +66,20 @@ func TestSQLSinkReturnsToT(t *testing.T) {
 		}
 		c.follow(left, "discard")
 	}
+}
+
+// revertSink pastes the printed reenter. It must refuse, because TiCDC has never created the table
+// without a key, and name the flag with which it continues.
+func (c *replicatedBank) revertSink(left string) {
+	c.Helper()
+	revert := c.printed(c.fillIn(left), "reenter")
+	revert = revert[:slices.Index(revert, "#")]
+	flag := regexp.MustCompile(`add (--ignore-table bank.notes)\n`).FindStringSubmatch(
+		c.run(1, revert...))
+	if flag == nil {
+		c.Fatal("the refusal does not name the table that TiCDC ignores")
+	}
+	c.run(0, append(revert, strings.Fields(flag[1])...)...)
 }
 
 // The survivor lags, and the sink has the transfers that only the lost stores had. The runbook must
