@@ -56,9 +56,9 @@ func TestSQLServedOnWithRecover(t *testing.T) {
 		t.Error("the preview contradicts check")
 	}
 	c.pasteHistory(result)
-	c.site.pasteResume(result)
+	left := c.site.pasteResume(result)
 	c.startTiDB()
-	c.judgeTenants(result)
+	c.judgeTenants(left)
 }
 
 // The tenants before firstHealthy have a region on both lost stores.
