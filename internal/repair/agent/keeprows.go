@@ -16,9 +16,9 @@ func (a *agent) keepRows(ctx context.Context, r keptrows.Request) (rpc.Empty, er
 	sc := a.change
 	rows, _ := rpc.State[*cluster.Local](a.local) // Prepare has attached it
 	from := keptrows.Source{Store: sc.Store, Rows: rows, Tx: sc.Tx, T: sc.plan.ToTS,
-		HasRoom: func() bool { return true }}
+		HasRoom: func(context.Context) (bool, error) { return true, nil }}
 	if c := sc.Change; c != nil {
-		from.HasRoom = func() bool { return c.CheckSpace(ctx) == nil }
+		from.HasRoom = c.HasRoom
 		if sc.storePlan.Rewind && sc.heal == nil {
 			from.Effect = c.Effect
 		}

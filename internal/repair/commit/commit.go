@@ -78,6 +78,17 @@ func (c *Change) CheckSpace(ctx context.Context) error {
 	return err
 }
 
+var errTooFull = errors.New("the disk is too full; nothing was written")
+
+// HasRoom is CheckSpace for a change that has begun. An error means that it cannot tell.
+func (c *Change) HasRoom(ctx context.Context) (bool, error) {
+	err := c.CheckSpace(ctx)
+	if errors.Is(err, errTooFull) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
 // CheckIdleSpace is CheckSpace for a store that gets only a journal and a fence.
 func CheckIdleSpace(s *scan.Store) error {
 	_, err := checkSpace(s, map[string]int64{s.Layout.Dir: journal.MinSpace})
@@ -109,8 +120,7 @@ func checkSpace(s *scan.Store, need map[string]int64) (most int64, _ error) {
 		}
 		if free < uint64(sum) {
 			return most, &errs.Error{Class: errs.ErrIO, Op: "reserve space", Path: dir,
-				Reason: "the disk is too full; nothing was written",
-				Advice: freeSome(s.FS, s.Layout.Dir, dir, sum)}
+				Err: errTooFull, Advice: freeSome(s.FS, s.Layout.Dir, dir, sum)}
 		}
 	}
 	return most, nil

@@ -41,7 +41,7 @@ type Source struct {
 	// Effect is that of the rewind. It is nil if the store is damaged, or is not rewound.
 	Effect *rewrite.Effect
 	// HasRoom tells whether the disk still has room for the repair.
-	HasRoom func() bool
+	HasRoom func(context.Context) (bool, error)
 }
 
 // Write completes the undo files durably, unless an earlier run has. After an error it has added
@@ -106,8 +106,8 @@ func (w *writer) write() error {
 	if err := cmp.Or(w.describeSSTs(), fsys.SyncDir(fs, w.dir)); err != nil {
 		return err
 	}
-	if !w.HasRoom() {
-		return errs.IO("write", w.dir, syscall.ENOSPC)
+	if hasRoom, err := w.HasRoom(w.ctx); !hasRoom {
+		return cmp.Or(err, errs.IO("write", w.dir, syscall.ENOSPC))
 	}
 	slices.Sort(w.Absent)
 	slices.Sort(w.Hidden)
