@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -220,19 +221,22 @@ func addRecords(d *term.Doc, r *describe.KeyReport, store uint64) {
 	t = table("default column family, newest first", len(r.Values), r.Total.Values,
 		"start_ts", "started", "bytes", "value", "of", "more")
 	for _, v := range r.Values {
-		t.Add(*v.StartTS, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), v.Owner,
+		t.Add(startText(v.StartTS), v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value), v.Owner,
 			recordtext.DetailsOfValue(v))
 	}
 	t = table("raw data, newest first", len(r.Raw), r.Total.Raw,
 		"ts", "time", "bytes", "value", "more")
 	for _, v := range r.Raw {
-		ts := "-"
-		if v.StartTS != nil {
-			ts = v.StartTS.String()
-		}
-		t.Add(ts, v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value),
+		t.Add(startText(v.StartTS), v.StartTime, v.Bytes, recordtext.ShortenHex(v.Value),
 			recordtext.DetailsOfValue(v))
 	}
+}
+
+func startText(ts *mvcc.TS) string {
+	if ts == nil {
+		return "-"
+	}
+	return ts.String()
 }
 
 func regionText(id uint64) string {
