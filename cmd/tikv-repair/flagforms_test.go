@@ -45,6 +45,9 @@ func flagForms(command string, f *pflag.Flag) (forms valueForms, ok bool) {
 		return times("470609874125062143", "04:10:00"), true
 	case name == "release":
 		return valueForms{[]string{"8.5.7", "8.0.11-TiDB-v8.5.7"}, "8.5", "all three numbers"}, true
+	case name == "table" && command == "mvcc":
+		return valueForms{[]string{"shop.orders", "`Shop`.`orders`"}, "shop.x",
+			"no definition of table shop.x"}, true
 	case name == "table":
 		return valueForms{[]string{"shop.orders,shop.items", "`Shop`.`orders`, shop.`items`",
 			`["shop.orders","shop.items"]`}, "shop.orders,shop.x", "no table matches shop.x"}, true
@@ -96,6 +99,8 @@ func TestAllFlagsReadAllForms(t *testing.T) {
 				args = args[:1]
 			case cmd.Name() == "dump" && f.Name == "table":
 				args = append(args, "--format=sql", "-o=/dump")
+			case cmd.Name() == "mvcc" && f.Name == "table":
+				args = append(args, "--handle=1")
 			case cmd.Flag("dry-run") != nil:
 				args = append(args, "-n")
 			}
