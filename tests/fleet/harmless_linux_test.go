@@ -51,7 +51,7 @@ func disksAreDead(s *site) {
 		`{"spec":{"pvReclaimPolicy":"Delete"}}`)
 	s.before = s.Describe(s.T)
 	checked := s.Want(8, "check"+s.kube+"@"+kubesim.User, "cannot read superblock",
-		"basic-tikv-4 (cannot be mounted)")
+		"(basic-tikv-4, cannot be mounted)")
 	repaired := s.Want(0, checked.Command("recover")+" --yes --force=most-rows-lost")
 	s.Answers = "yes\n"
 	resumed := s.Want(0, repaired.Command("resume")+" --yes", "cannot be read now", "DESTROYS")

@@ -205,8 +205,8 @@ func storesAreLost(s *site) {
 	s.grantRole(kubesim.EntireRole)
 	claims := s.claimIDs()
 
-	checked := s.Want(8, "check"+s.kube+"@"+kubesim.User, "(basic-tikv-2)", "(basic-tikv-3)",
-		"(basic-tikv-4, no data)")
+	checked := s.Want(8, "check"+s.kube+"@"+kubesim.User, "(basic-tikv-2)",
+		"basic-tikv-3 (no answer), basic-tikv-4 (no data)")
 	s.isUntouched(lostPods[2])
 	resume := s.Want(0,
 		checked.Command("recover")+" --yes --force=most-rows-lost").Command("resume")

@@ -70,7 +70,11 @@ func describeGone(ctx context.Context, t *ops.Cluster) recommend.Gone {
 	}
 	others := nodes.Without(stores)
 	toName := others.Without(others.Named(silentHosts...))
-	gone.Others, gone.Without = others.IDs(), t.Names(toName)
+	for _, n := range others {
+		other := recommend.MissingStore{Node: n.ID(), Why: t.States.Of(n).Evidence}
+		gone.Others = append(gone.Others, other.String())
+	}
+	gone.Without = t.Names(toName)
 	// resume keeps the empty members of PD that were reached: it may need one for a new PD.
 	gone.WithoutAtResume = t.Names(toName.Where(
 		func(n deploy.Node) bool { return n.Role != deploy.PD || t.Sight(n).Err != nil }))
