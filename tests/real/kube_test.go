@@ -216,6 +216,10 @@ func majorityIsLost(p *pods) {
 	p.findServers()
 	p.replicate(nil)
 	p.person.Want(16, resume+" --yes", "no repair has stopped a server")
+	if resumed.Says("Save the deleted rows") { // a rewind of encrypted stores writes no file
+		p.person.Want(1, resumed.Command("discard")+" --yes", "rows-not-saved")
+		p.person.Want(0, resumed.Command("deleted-rows"))
+	}
 	p.person.Want(0, resumed.Command("discard")+" --yes")
 	p.judge()
 }
