@@ -34,12 +34,13 @@ func TestValuesOfFileAndServer(t *testing.T) {
 }
 
 var oneLiteral = regexp.MustCompile(
-	`^(NULL|-?[0-9.]+(e[-+][0-9]+)?|x'[0-9a-f]*'|(CAST\()?'([^'\\]|\\.)*'( AS JSON\))?)$`)
+	`^(NULL|-?[0-9.]+(e[-+][0-9]+)?|(CAST\()?(x'[0-9a-f]*'|'([^'\\]|\\.)*')( AS JSON\))?)$`)
 
 // No content of a file panics, or becomes more than a literal.
 func FuzzLine(f *testing.F) {
 	f.Add(`{"commit_ts":"2","transaction":"1","change":"put","key_decoded":{"kind":"row"},` +
 		`"before":null,"row":{"a":"-1.5","b":{"hex":"27"},"c":"\\'; --","d":null,"e":"1e999"}}`)
+	f.Add("{\"row\":{\"a\":\"\xff'\"}}") // text that is not UTF-8 becomes hex
 	f.Fuzz(func(t *testing.T, text string) {
 		parseOptions(text)
 		l, _ := parseLine(text)
