@@ -51,7 +51,7 @@ type index struct {
 	Raw        scan.RawMode `json:"raw_mode"`
 	// Live has the ranges of the stored regions. Replicas and Best are those of the Request.
 	Live     []keyrange.Span   `json:"live"`
-	Replicas []cluster.Replica `json:"replicas"`
+	Replicas []cluster.Replica `json:"replicas,omitempty"`
 	Best     []cluster.Span    `json:"best"`
 	// The write-ahead logs end with LoggedSeq. Log entries that the plan applies follow up to
 	// AppliedSeq, and the other entries up to LastSeq.
@@ -85,9 +85,36 @@ func (x *index) nameOf(i int) string { return fmt.Sprintf("%s-%d.sst", x.Tables[
 
 func checksumLine(text []byte) []byte { return fmt.Appendf(nil, "%016x\n", xxh3.Hash(text)) }
 
+// encode measures the replicas first, and then encodes them one by one into a buffer of that size.
+// With 100,000 regions, one json.Marshal and its copies would take a third of the memory.
 func (x *index) encode() ([]byte, error) {
-	text, err := json.Marshal(x)
-	return append(checksumLine(text), text...), err
+	rest := *x
+	rest.Replicas = nil
+	end, err := json.Marshal(rest)
+	if err != nil {
+		return nil, err
+	}
+	const start = `{"replicas":[`
+	sumSize := len(checksumLine(nil))
+	size := sumSize + len(start) + len(end) + 1
+	for i := range x.Replicas {
+		text, err := json.Marshal(&x.Replicas[i])
+		if err != nil {
+			return nil, err
+		}
+		size += len(text) + 1
+	}
+	out := append(make([]byte, sumSize, size), start...)
+	for i := range x.Replicas {
+		if i > 0 {
+			out = append(out, ',')
+		}
+		text, _ := json.Marshal(&x.Replicas[i]) // it has worked above
+		out = append(out, text...)
+	}
+	out = append(append(out, "],"...), end[1:]...)
+	copy(out, checksumLine(out[sumSize:]))
+	return out, nil
 }
 
 func decodeIndex(path string, content []byte) (*index, error) {
