@@ -91,8 +91,8 @@ func (x *index) encode() ([]byte, error) {
 	rest := *x
 	rest.Replicas = nil
 	end, err := json.Marshal(rest)
-	if err != nil {
-		return nil, err
+	if err != nil || x.Replicas == nil {
+		return append(checksumLine(end), end...), err
 	}
 	const start = `{"replicas":[`
 	sumSize := len(checksumLine(nil))
