@@ -3,6 +3,8 @@ package keptrows
 import (
 	"reflect"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 )
 
 // A changed byte is noticed, and no content makes the decoder panic.
@@ -22,4 +24,19 @@ func FuzzIndex(f *testing.F) {
 			t.Fatal("a change is not noticed")
 		}
 	})
+}
+
+// encode joins the JSON of the replicas by hand.
+func TestReplicasAreReadBack(t *testing.T) {
+	all := []cluster.Replica{{Index: 7}, {Gaps: `a "quoted" ], text`}, {NoApplyState: true}}
+	for n := range len(all) + 1 {
+		want := &index{Format: indexFormat, StoreID: 4, Replicas: all[:n]}
+		content, err := want.encode()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, err := decodeIndex("f", content); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("%d replicas: %+v, %v", n, got, err)
+		}
+	}
 }
