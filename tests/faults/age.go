@@ -221,7 +221,7 @@ func (v *verdict) judgeCertainty() {
 			}
 		}
 		for _, r := range losses.Ranges {
-			if v.claimsLostRow(r) && !isTrue[claimOf(r)] {
+			if r.Fate == plan.FateLost && !isTrue[claimOf(r)] && !v.excusesClaim(r) {
 				v.find(falseLoss, "%s (%s): %s", r.Name, r.Keys, r.Cause)
 			}
 		}
@@ -238,11 +238,13 @@ type claim struct {
 
 func claimOf(r plan.LossRange) claim { return claim{r.Name, r.Cause, r.Since, r.Until} }
 
-// claimsLostRow tells whether a range of a loss statement says that a row of the history is lost.
-// Keys without any replica are lost, whether they had rows or not.
-func (v *verdict) claimsLostRow(r plan.LossRange) bool {
-	isExcused := r.Cause == replicastate.LossTorn && v.mayLookTorn(r.Since)
-	return r.Fate == plan.FateLost && r.Cause != replicastate.LossNoReplica && !isExcused
+// excusesClaim tells whether a loss may be called certain although no row of the history is lost.
+func (v *verdict) excusesClaim(r plan.LossRange) bool {
+	if r.Cause == replicastate.LossTorn {
+		return v.excuses(tornFixture, r.Since < v.life.end) ||
+			v.excuses(recentGC, v.isUnknownGarbage(r.Since))
+	}
+	return v.excuses(noReplica, r.Cause == replicastate.LossNoReplica)
 }
 
 // mayLookTorn tells whether a transaction just after a time can lack keys in healthy stores. Some
@@ -263,14 +265,11 @@ func (v *verdict) lacksVersion(row string, named plan.MissingWrites) bool {
 	if v.isUnreachable(row) {
 		return false
 	}
-	for p := range v.life.undecided { // a repair may commit it on one replica, and then lose it
-		if p.row == row {
-			return true
-		}
-	}
-	return slices.ContainsFunc(v.life.history[row], func(x version) bool {
+	isLost := slices.ContainsFunc(v.life.history[row], func(x version) bool {
 		t := min(max(x.commit, v.life.safePoint), v.at)
 		return named.Since < x.commit && x.commit <= cmp.Or(named.Until, mvcc.MaxTS) &&
 			!v.life.history.at(row, t).readsAs(v.served.at(row, t))
 	})
+	// A repair may commit an undecided write on one replica, and then lose it.
+	return isLost || v.excuses(undecidedWrite, v.life.hasUndecided(row))
 }

@@ -59,7 +59,7 @@ func (p *person) judgeCheck() {
 	}
 	s := p.run(args...)
 	if safePoint := p.life.safePoint; s.status != 0 && s.says("partially committed") &&
-		(&verdict{person: p}).isUnknownGarbage(safePoint-1) {
+		p.excuses(recentGC, (&verdict{person: p}).isUnknownGarbage(safePoint-1)) {
 		s = p.run(append(args, "--safe-point", safePoint.String())...)
 	}
 	if s.status != 0 {
@@ -74,7 +74,8 @@ func (p *person) judgeAlarms() {
 		return
 	}
 	for _, name := range replicaAlarms {
-		if strings.Contains(p.story.String(), " "+name) && !p.isDueToGC(name) {
+		if strings.Contains(p.story.String(), " "+name) &&
+			!p.excuses(refusedGarbage, p.isDueToGC(name)) {
 			p.find(falseAlarm, "%s among healthy replicas", name)
 		}
 	}
@@ -83,6 +84,10 @@ func (p *person) judgeAlarms() {
 	}
 	if p.flagged() {
 		p.find(falseAlarm, "a cluster without a fault needs %v", p.planFlags())
+	}
+	for _, name := range p.forced { // flagged has let these pass
+		p.excuses(flagAboutT, p.isAboutT(name))
+		p.excuses(refusedGarbage, p.isDueToGC(name))
 	}
 	if path := p.firstChange(p.struck); path != "" && !p.repair.rewinds() && !p.consistent {
 		p.find(falseAlarm, "a cluster without a fault is changed: %s", path)
@@ -110,7 +115,8 @@ func (p *person) firstChange(before *vfs.MemFS) string {
 		paths := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(now))
 		slices.Sort(paths)
 		for _, path := range paths {
-			if old[path] != now[path] && !strings.HasSuffix(path, "/LOCK") && !p.isEmptyDir(path) {
+			if old[path] != now[path] &&
+				!p.excuses(noData, strings.HasSuffix(path, "/LOCK") || p.isEmptyDir(path)) {
 				return path
 			}
 		}
@@ -204,22 +210,33 @@ func (v *verdict) differing(a, b map[slot]string) (out []slot) {
 			key, _, _ := mvcc.SplitLogKey([]byte(at.key))
 			row = string(key)
 		}
-		differs := at.cf == scan.CFLock ||
-			!ours.at(row, mvcc.MaxTS).readsAs(theirs.at(row, mvcc.MaxTS))
+		differsFrom := func(from mvcc.TS) bool {
+			return at.cf == scan.CFLock ||
+				slices.ContainsFunc(slices.Concat(ours[row], theirs[row]), func(x version) bool {
+					t := max(x.commit, from)
+					return !ours.at(row, t).readsAs(theirs.at(row, t))
+				})
+		}
 		// A later GC than the known one can explain a missing record, but not a different one.
-		from := v.furthestGC()
-		if a[at] != "" && b[at] != "" {
-			from = v.life.safePoint
-		}
-		for _, old := range slices.Concat(ours[row], theirs[row]) {
-			t := max(old.commit, from)
-			differs = differs || !ours.at(row, t).readsAs(theirs.at(row, t))
-		}
-		if differs && !v.isUnreachable(row) && !v.looksDestroyed(row) {
+		isMissing := a[at] == "" || b[at] == ""
+		if differsFrom(v.life.safePoint) && !v.excusesDrop(row) &&
+			!v.excuses(unknownGC, isMissing && !differsFrom(v.furthestGC())) {
 			out = append(out, at)
 		}
 	}
 	return out
+}
+
+// excusesDrop tells whether a row may be wrong or missing because its table was dropped.
+func (v *verdict) excusesDrop(row string) bool {
+	return v.excuses(droppedTable, v.isUnreachable(row)) ||
+		v.excuses(seemsDestroyed, v.looksDestroyed(row))
+}
+
+// excusesLoss tells whether the cluster may lack a version although a disk has it.
+func (v *verdict) excusesLoss(row string, want, got version) bool {
+	return v.excuses(givenUp, v.isGivenUp(row)) ||
+		v.excuses(outvoted, v.followsMajority(row, want, got))
 }
 
 // isRight tells whether a client gets the true row.
@@ -227,12 +244,12 @@ func (v *verdict) isRight(row string, want, got version) bool {
 	switch {
 	case got.commit > v.at:
 		return false
-	case got.readsAs(want), v.isUnreachable(row), v.looksDestroyed(row):
+	case got.readsAs(want), v.excusesDrop(row):
 		return true
 	case got.commit > want.commit: // the repair has committed a lock, as a client would
-		return v.life.undecided[prewrite{row, got.start}]
+		return v.excuses(undecidedWrite, v.life.undecided[prewrite{row, got.start}])
 	}
-	return v.locks[prewrite{row, want.start}] // a client commits the lock
+	return v.excuses(lockStays, v.locks[prewrite{row, want.start}])
 }
 
 // judgeRow judges a row that is not the true one.
@@ -247,20 +264,24 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	if v.isUnknowable(row, want, got) {
 		return
 	}
-	held := len(v.holders(row, want)) > 0 && !v.mayBeDeleted(row, want, got)
-	if held && !v.isGivenUp(row) && !v.followsMajority(row, want, got) {
+	held := len(v.holders(row, want)) > 0 &&
+		!v.excuses(seemsDeleted, v.mayBeDeleted(row, want, got))
+	if held && !v.excusesLoss(row, want, got) {
 		tell(commitGone, "")
 	}
 	fate := v.namedFate(row, want, held)
 	switch {
 	case fate == plan.FateComplete:
 		tell(lossNotNamed, "")
-	case v.isGivenUp(row), v.warnsOfGC(row, want, held):
-	case v.hasReturned(row, want, got) && !v.namesReturn(row) &&
-		!slices.ContainsFunc(v.namedRanges(row, want, held), explainsReturn):
+	case v.excuses(givenUp, v.isGivenUp(row)), v.excuses(warnedOfGC, v.warnsOfGC(row, want, held)):
+	case v.hasReturned(row, want, got) && !v.excuses(namedReturn, v.namesReturn(row) ||
+		slices.ContainsFunc(v.namedRanges(row, want, held), explainsReturn)):
 		tell(lossNotNamed, ": a deleted row is back")
-	case fate == plan.FatePossible && v.isTorn(row, want) && !v.warnsOfTear(row):
+	case fate == plan.FatePossible && v.isTorn(row, want) &&
+		!v.excuses(namedTear, v.warnsOfTear(row)):
 		tell(lossNotNamed, ": its transaction is torn")
+	default:
+		v.excuses(namedLoss, true)
 	}
 	if fate != plan.FateComplete && !v.warnsOfGC(row, want, held) {
 		v.judgeSummarized(row, want, fate)
@@ -275,8 +296,8 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	if wrong && v.allSay("Transactions: proven consistent") {
 		tell(falseClaim, `: "proven consistent"`)
 	}
-	if wrong && (held || fate != plan.FateIdle || v.life.logsProve == prewrite{row, want.start}) &&
-		v.allSay("Done and verified") {
+	if wrong && v.allSay("Done and verified") && !v.excuses(idleTable,
+		!held && fate == plan.FateIdle && v.life.logsProve != prewrite{row, want.start}) {
 		tell(falseClaim, `: "verified"`)
 	}
 }
@@ -334,27 +355,31 @@ func (v *verdict) countVotes(row string, x version) (n int) {
 func (v *verdict) isUnknowable(row string, want, got version) bool {
 	right := v.holders(row, want)
 	if !v.falsified[row] {
-		return len(right) == 0 && got.commit < want.commit && v.wasForgotten(row, want)
+		return v.excuses(forgottenEntry,
+			len(right) == 0 && got.commit < want.commit && v.wasForgotten(row, want))
 	}
 	switch {
-	case len(right) == 0: // no disk contradicts the served row, except against a majority
-		return !slices.ContainsFunc(v.readDisks(), func(d *disk) bool {
-			own := d.rows.at(row, v.at)
-			outvoted := own.commit == got.commit &&
-				v.countVotes(row, got) > len(v.holders(row, own))
-			mayBeDeleted := got.commit == 0 && own.commit <= v.believedSafePoint() &&
-				v.isBehind(d, row)
-			superseded := slices.ContainsFunc(v.readDisks(), func(o *disk) bool {
-				newer := o.rows.at(row, v.at)
-				return newer.commit > own.commit && newer.readsAs(got)
-			})
-			return own.commit >= got.commit && !own.readsAs(got) && !own.broken && !outvoted &&
-				!mayBeDeleted && !superseded
-		})
+	case len(right) == 0:
+		return v.excuses(uncontradicted, !v.isContradicted(row, got))
 	case got.commit == want.commit: // a disk has the right record, even if a majority has another
 		return false
 	}
-	return v.mayBeDeleted(row, want, got)
+	return v.excuses(seemsDeleted, v.mayBeDeleted(row, want, got))
+}
+
+// isContradicted tells whether a disk contradicts a served row, except against a majority.
+func (v *verdict) isContradicted(row string, got version) bool {
+	return slices.ContainsFunc(v.readDisks(), func(d *disk) bool {
+		own := d.rows.at(row, v.at)
+		isOutvoted := own.commit == got.commit && v.countVotes(row, got) > len(v.holders(row, own))
+		mayBeDeleted := got.commit == 0 && own.commit <= v.believedSafePoint() && v.isBehind(d, row)
+		superseded := slices.ContainsFunc(v.readDisks(), func(o *disk) bool {
+			newer := o.rows.at(row, v.at)
+			return newer.commit > own.commit && newer.readsAs(got)
+		})
+		return own.commit >= got.commit && !own.readsAs(got) && !own.broken && !isOutvoted &&
+			!mayBeDeleted && !superseded
+	})
 }
 
 // wasForgotten tells whether a raft log has lost the entry of a version, and shows no sign of a
@@ -437,7 +462,8 @@ func (v *verdict) namedRanges(row string, missing version, held bool) (out []*pl
 		if r == nil || r.Fate == plan.FateComplete || r.Until != 0 && missing.commit > r.Until {
 			continue
 		}
-		if missing.commit <= r.Since && r.Since != 0 && (held || !v.isUnseenImport(missing)) {
+		if missing.commit <= r.Since && r.Since != 0 &&
+			(held || !v.excuses(unseenImport, v.isUnseenImport(missing))) {
 			continue
 		}
 		out = append(out, r)

@@ -25,8 +25,8 @@ func (p *person) saveLater(end screen) (file []byte) {
 	}
 	// Status 2 is true if the repair itself could not read a previous version.
 	isIncomplete := s.status == 2 && bytes.Contains(immediate, []byte(`"before_unreadable"`))
-	if s.status != 0 && !isIncomplete {
-		if name != nil || p.undamaged() {
+	if s.status != 0 && !p.excuses(laterFileFails, isIncomplete) {
+		if !p.excuses(laterFileFails, name == nil && !p.undamaged()) {
 			p.find(wrongLaterFile, "deleted-rows ends with %d: %.300s", s.status, s.lastError())
 		}
 		return nil

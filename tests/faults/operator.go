@@ -59,6 +59,7 @@ type person struct {
 
 	repairs  []doneRepair
 	findings []finding
+	excused  []*excuse // each once
 }
 
 // doneRepair is a repair that has ended with the status 0.
@@ -288,7 +289,7 @@ func (p *person) leaveHalfWay(failed screen) bool {
 	unread := !p.readsAll() && slices.ContainsFunc(p.landed, func(b blow) bool {
 		return strings.HasSuffix(b.name, "/wrong-seq") || strings.HasSuffix(b.name, "/wrong-order")
 	})
-	if p.way != byFiles && !unread || p.undamaged() {
+	if !p.excuses(unreadDamage, (p.way == byFiles || unread) && !p.undamaged()) {
 		p.find(failsLate, "the repair ends with 3: %.300s", failed.lastError())
 	}
 	if p.way != byFiles {
@@ -337,7 +338,7 @@ var (
 func (p *person) follow(refusal screen) bool {
 	// To reset, a store with a wrong cluster id is a mistake in its command line.
 	if !slices.Contains([]int{1, 2, 10}, refusal.status) &&
-		(p.way != byReset || !refusal.says("the store belongs to cluster")) {
+		!p.excuses(foreignStore, p.way == byReset && refusal.says("the store belongs to cluster")) {
 		p.find(badStatus, "status %d: %.300s", refusal.status, refusal.lastError())
 		return false
 	}
@@ -361,7 +362,8 @@ func (p *person) follow(refusal screen) bool {
 		p.toTS, p.consistent = 0, false
 		return true
 	}
-	if len(p.given) > 1 || refusal.status != 1 && !strings.Contains(message, p.dirs()[0]) {
+	if !p.excuses(noUsableStore,
+		len(p.given) == 1 && (refusal.status == 1 || strings.Contains(message, p.dirs()[0]))) {
 		p.find(noEnd, "the refusal names no way on: %.400s", message)
 	}
 	return false

@@ -40,7 +40,7 @@ func (p *person) paste() bool {
 	}
 	for len(p.given) > 0 {
 		checked := p.check()
-		if checked.says("pass --store-id and --cluster-id") && !p.hasClusterID() {
+		if p.excusesMissingID(checked) {
 			return false
 		}
 		command := p.chooseRepair(checked)
@@ -149,7 +149,8 @@ var unusableDir = regexp.MustCompile(
 // not start.
 func (p *person) startCluster(checked screen) bool {
 	if !p.allowsStart(checked) {
-		if len(p.repairs) > 0 || slices.ContainsFunc(p.given, p.isReadable) {
+		if len(p.repairs) > 0 ||
+			!p.excuses(noUsableStore, !slices.ContainsFunc(p.given, p.isReadable)) {
 			p.find(noEnd, "check ends with %d, and without a repair: %.300s", checked.status,
 				checked.next())
 		}
@@ -165,7 +166,7 @@ func (p *person) startCluster(checked screen) bool {
 func (p *person) allowsStart(checked screen) bool {
 	next := checked.next()
 	if strings.Contains(next, "next step of each error") {
-		return p.hasAcceptedErrors(checked)
+		return p.excuses(acceptedErrors, p.hasAcceptedErrors(checked))
 	}
 	return checked.status == 0 || strings.Contains(next, "nothing to repair") ||
 		strings.Contains(next, "the stores need no repair") ||
@@ -232,6 +233,12 @@ func (p *person) isReadable(store int) bool {
 	return !slices.ContainsFunc(p.landed, func(b blow) bool {
 		return b.store == store && (b.name == emptyVolume || b.name == "volume/db")
 	})
+}
+
+// excusesMissingID tells whether check asks for the id of the cluster, and has to.
+func (p *person) excusesMissingID(checked screen) bool {
+	return checked.says("pass --store-id and --cluster-id") &&
+		p.excuses(noClusterID, !p.hasClusterID())
 }
 
 // hasClusterID tells whether the id of the cluster can still be read from PD or a given store.

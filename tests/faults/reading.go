@@ -57,9 +57,10 @@ func (p *person) readRows(r *rand.Rand) ending {
 		}
 		states = append(states, s)
 	}
-	// The plain keys include a dropped table, whose rows are unreadable while GC is half done.
-	if len(p.landed) == 0 && hasAll && !p.life.age.halfDestroyed {
-		if s := rd.read("dump", "--at", "consistent"); s.status != 0 {
+	if len(p.landed) == 0 && hasAll {
+		// The plain keys include a dropped table, whose rows are unreadable while GC is half done.
+		s := rd.read("dump", "--at", "consistent")
+		if s.status != 0 && !p.excuses(halfDestroyed, p.life.age.halfDestroyed) {
 			p.find(falseAlarm, "dump ends with %d: %.300s", s.status, s.lastError())
 		}
 	}
@@ -185,8 +186,9 @@ func (rd *reader) dump(t mvcc.TS) state {
 
 // mayRead tells whether a reader may get another version than the true one.
 func (v *verdict) mayRead(row string, want, got version) bool {
-	return v.life.isDropped(row, v.at) || v.looksDestroyed(row) ||
-		got.commit > want.commit && v.life.undecided[prewrite{row, got.start}] ||
+	isUndecided := got.commit > want.commit && v.life.undecided[prewrite{row, got.start}]
+	return v.excuses(readAfterDrop, v.life.isDropped(row, v.at)) ||
+		v.excuses(undecidedWrite, isUndecided) ||
 		v.isUnknowable(row, want, got)
 }
 
@@ -221,12 +223,12 @@ func (rd *reader) legibleTables(states ...state) []int64 {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(rd.life.ledger), func(table int64) bool {
-		return slices.ContainsFunc(rd.life.hot, func(row string) bool {
+		return rd.excuses(illegibleTable, slices.ContainsFunc(rd.life.hot, func(row string) bool {
 			return describeRow(row).TableID == table &&
 				slices.ContainsFunc(states, func(s state) bool {
 					return rd.falsified[row] && !s.rows[row].readsAs(rd.life.history.at(row, s.at))
 				})
-		})
+		}))
 	})
 }
 
@@ -239,7 +241,7 @@ func (rd *reader) dumpLedger(s state) {
 				notes[fmt.Sprint(id)] = noteOf(x)
 			}
 		}
-		if rd.life.isDropped(ledgerRow(table, 0), s.at) {
+		if rd.excuses(readAfterDrop, rd.life.isDropped(ledgerRow(table, 0), s.at)) {
 			continue
 		}
 		at := []string{"--at", s.at.String(), "--table", name}
@@ -340,7 +342,7 @@ func (rd *reader) history(a, b state) {
 				}
 			}
 		}
-		if !isKnown {
+		if rd.excuses(illegibleTable, !isKnown) {
 			continue
 		}
 		want := map[string]string{"written": fmt.Sprint(puts), "deleted": fmt.Sprint(deletes)}

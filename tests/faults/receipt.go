@@ -154,14 +154,23 @@ func (v *verdict) parseReceipt(file []byte) receipt {
 // that the model has left undecided can change that.
 func (v *verdict) judgeBefore(row string, commit mvcc.TS, saved string) {
 	truth := v.life.history.at(row, commit-1)
-	if strings.EqualFold(saved, hex.EncodeToString([]byte(truth.value))) || !v.undamaged() ||
-		v.life.isGarbage(row, truth) {
+	if strings.EqualFold(saved, hex.EncodeToString([]byte(truth.value))) ||
+		v.excusesSaved(row, truth) || v.excuses(undecidedWrite, v.life.hasUndecided(row)) {
 		return
 	}
-	if !slices.ContainsFunc(slices.Collect(maps.Keys(v.life.undecided)),
-		func(p prewrite) bool { return p.row == row }) {
-		v.find(wrongReceipt, "%s was %s before %d, not %s", describeRow(row), truth, commit, saved)
-	}
+	v.find(wrongReceipt, "%s was %s before %d, not %s", describeRow(row), truth, commit, saved)
+}
+
+// excusesSaved tells whether a receipt may lack the value of a true version.
+func (v *verdict) excusesSaved(row string, truth version) bool {
+	return v.excuses(savedGarbage, v.life.isGarbage(row, truth)) ||
+		v.excuses(savedDamage, !v.undamaged())
+}
+
+// hasUndecided tells whether a row has a write that a repair may commit.
+func (l *life) hasUndecided(row string) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(l.undecided)),
+		func(p prewrite) bool { return p.row == row })
 }
 
 func isIndexEntry(row string) bool { return describeRow(row).Kind == mvcc.KeyIndex }
@@ -171,15 +180,15 @@ func (v *verdict) judgeReceipt(saved, held rows, t mvcc.TS) {
 	for _, row := range keysOf(saved, held) {
 		for i, x := range saved[row] {
 			truth := v.life.history.at(row, x.commit)
-			lostValue := x.broken && truth.commit == x.commit &&
-				(!v.undamaged() || v.life.isGarbage(row, truth))
 			// A fault under a good checksum looks true, unless more disks contradict it.
 			looksTrue := v.falsified[row] &&
 				(truth.commit != x.commit || v.countVotes(row, x) >= len(v.holders(row, truth)))
 			switch {
 			case x.commit <= t, isIndexEntry(row), i > 0 && saved[row][i-1].commit == x.commit:
 				v.find(wrongReceipt, "%s: %s does not belong there", describeRow(row), x)
-			case !v.wasCommitted(row, x) && !lostValue && !looksTrue:
+			case v.wasCommitted(row, x):
+			case x.broken && truth.commit == x.commit && v.excusesSaved(row, truth):
+			case !v.excuses(savedDamage, looksTrue):
 				v.find(wrongReceipt, "%s: %s was never committed", describeRow(row), x)
 			}
 		}
@@ -213,7 +222,8 @@ func (v *verdict) judgePrinted(s screen, saved receipt, held rows, t mvcc.TS) {
 			keys = 0
 		}
 		isSample := p[1] != "" && v.life.age.caps != 0
-		if keys != wantKeys || !isSample && (commits < len(least) || commits > len(most)) {
+		if keys != wantKeys ||
+			(commits < len(least) || commits > len(most)) && !v.excuses(sampledCommits, isSample) {
 			v.find(wrongPrice, "%q, for %d to %d commits with %d rows", p[0], len(least), len(most),
 				wantKeys)
 		}

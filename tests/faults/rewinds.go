@@ -79,23 +79,24 @@ func (l *life) mayLack(store int, row string, x version) bool {
 }
 
 // firstLag returns the time from which a survivor lacks something, or else their newest commit. A
-// replica that lacks a commit may have stopped right after the one before.
-func (v *verdict) firstLag() mvcc.TS {
+// replica that lacks a commit may have stopped right after the one before. possible also counts the
+// replicas that lack no commit, but may lack entries.
+func (v *verdict) firstLag() (certain, possible mvcc.TS) {
 	var newest mvcc.TS
 	all := v.holdings()
 	for _, h := range all {
 		newest = max(newest, h.lastBefore(mvcc.MaxTS))
 	}
-	first := newest
+	certain, possible = newest, newest
 	for _, h := range all {
 		if h.misses != mvcc.MaxTS {
-			first = min(first, cmp.Or(h.lastBefore(h.misses), before(h.misses, longestPause)))
+			certain = min(certain, cmp.Or(h.lastBefore(h.misses), before(h.misses, longestPause)))
 		} else if last := h.lastBefore(mvcc.MaxTS); last >= before(newest, longestPause) &&
 			v.mayLackEntries(h.store) {
-			first = min(first, last)
+			possible = min(possible, last)
 		}
 	}
-	return first
+	return certain, min(certain, possible)
 }
 
 // mayLackEntries tells whether the logs of a store can end early, or seem to. The program cannot
@@ -110,15 +111,15 @@ func (v *verdict) judgePrice() {
 	if v.at == mvcc.MaxTS || v.repair.toTS != 0 {
 		return
 	}
-	// Records that GC has deleted look like a tear, if the program is not told the safe point.
 	setBy := v.readStatements()[0].Plan.Consistency.SetBy
-	if setBy.Torn > 0 && !v.statesSafePoint && v.isUnknownGarbage(v.life.safePoint-1) {
-		return
-	}
-	if v.hasUnknownReplicas() {
-		return
-	}
-	if lag := v.firstLag(); v.at < before(lag, mostWithoutLag) {
+	certain, lag := v.firstLag()
+	switch {
+	case v.at >= before(certain, mostWithoutLag):
+	case v.excuses(logsMayEndEarly, v.at >= before(lag, mostWithoutLag)):
+	case v.excuses(recentGC,
+		setBy.Torn > 0 && !v.statesSafePoint && v.isUnknownGarbage(v.life.safePoint-1)):
+	case v.excuses(unreadableStore, v.hasUnknownReplicas()):
+	default:
 		v.find(needlessLoss, "T is %s before the first lag or the end; it was set by %+v",
 			lag.Time().Sub(v.at.Time()), setBy)
 	}
@@ -132,23 +133,26 @@ func (v *verdict) hasUnknownReplicas() bool {
 // judgeOffers demands that a suspected lag comes with a T, unless GC has passed it. That T must be
 // near the last writes of the named tables, above a known safe point, and must work.
 func (v *verdict) judgeOffers() {
-	if len(v.repairs) == 0 || v.repair.toTS != 0 || v.life.lull == nil && v.at == mvcc.MaxTS {
+	if len(v.repairs) == 0 || v.repair.toTS != 0 {
 		return
 	}
 	c := v.readStatements()[0].Plan.Consistency
-	if c.Silent.Regions == 0 {
+	if c.Silent.Regions == 0 ||
+		v.excuses(offerWithoutLull, v.life.lull == nil && v.at == mvcc.MaxTS) {
 		return
 	}
 	offered, safePoint := c.SilentSince, v.life.safePoint
 	earliest := before(v.firstSilence(c.Silent.IDs), mostWithoutLag)
+	_, lag := v.firstLag()
 	switch {
 	case offered == 0:
-		if earliest >= safePoint {
+		if !v.excuses(lagBelowSafePoint, earliest < safePoint) {
 			v.find(noOffer, "in %s", c.Silent.Names)
 		}
-	case offered < earliest && !v.hasUnknownReplicas():
+	case offered < earliest && !v.excuses(unreadableStore, v.hasUnknownReplicas()):
 		v.find(badOffer, "%d is long before the last writes in %s", offered, c.Silent.Names)
-	case v.knowsSafePoint() && offered < safePoint && safePoint <= min(v.at, v.firstLag()):
+	case v.knowsSafePoint() && offered < safePoint &&
+		!v.excuses(lagBelowSafePoint, min(v.at, lag) < safePoint):
 		v.find(badOffer, "%d is below the safe point", offered)
 	default:
 		v.playOffer(offered)
@@ -194,18 +198,21 @@ func (v *verdict) playOffer(t mvcc.TS) {
 	worked := p.work()
 	learnsThatTIsGone := !v.knowsSafePoint() && p.statesSafePoint && t < v.life.safePoint
 	switch {
-	case worked && p.toTS == 0 && learnsThatTIsGone:
+	case worked && p.toTS == 0 && v.excuses(offerIsGone, learnsThatTIsGone):
 		o.repair.toTS = 0
 		p.judgeResult()
 	case !worked || p.toTS != t:
 		p.find(badOffer, "no flag lets it run")
-	case slices.Contains(p.forced, "torn-transactions") && v.at != mvcc.MaxTS &&
-		!slices.Contains(v.forced, "torn-transactions"):
+	case slices.Contains(p.forced, "torn-transactions") && !v.excuses(offerKeepsTear,
+		v.at == mvcc.MaxTS || slices.Contains(v.forced, "torn-transactions")):
 		p.find(badOffer, "it leaves torn transactions")
 	default:
 		p.judgeResult()
 	}
 	for _, f := range p.findings {
 		v.find(f.kind, "at the offered T %d: %s", t, f.what)
+	}
+	for _, e := range p.excused {
+		v.excuses(e, true)
 	}
 }

@@ -2,7 +2,6 @@ package faults
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -268,23 +267,21 @@ func ParseSeeds(text string) (s Seeds, err error) {
 
 // Simulate plays outages, and fails the test for each one with a finding. A single seed tells its
 // whole story. If TIKV_REPAIR_KEEP names a directory, it also leaves its cluster there, as the
-// operator has found it.
+// operator has found it. Each run ends with its tally.
 func Simulate(t *testing.T, seeds Seeds, program Program) {
 	stoppedPD := httptest.NewServer(http.NotFoundHandler())
 	defer stoppedPD.Close()
 	seeds.pdURL = stoppedPD.URL
 	t.Setenv("TIUP_HOME", tiupHome)
 	t.Setenv("PATH", "") // the hosts do not have the systemd or the tiup of this machine
+	total := newTally()
+	defer func() { t.Logf("seeds %s: %s", seeds, total) }()
 	if seeds.First == seeds.Last {
 		defer limits.Shrink(seeds.ageOf(seeds.First).caps)()
-		replay(t, seeds.draw(t, seeds.First), program)
+		total.add(replay(t, seeds.draw(t, seeds.First), program))
 		return
 	}
-	var (
-		mu      sync.Mutex
-		endings = map[ending]int{}
-		failed  int
-	)
+	var mu sync.Mutex
 	seeds.each(func(seed uint64) {
 		o := seeds.draw(t, seed)
 		run := play(t, o, program)
@@ -293,15 +290,8 @@ func Simulate(t *testing.T, seeds Seeds, program Program) {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		endings[run.ending]++
-		failed += min(len(run.findings), 1)
+		total.add(run)
 	})
-	var counts []string
-	for _, e := range slices.Sorted(maps.Keys(endings)) {
-		counts = append(counts, fmt.Sprint(endings[e], " ", e))
-	}
-	t.Logf("seeds %d to %d: %s; %d with a finding", seeds.First, seeds.Last,
-		strings.Join(counts, ", "), failed)
 }
 
 // each calls fn for all seeds, on all cores. The caps hold for the entire process, so only seeds
@@ -353,7 +343,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
-func replay(t *testing.T, o *outage, program Program) {
+func replay(t *testing.T, o *outage, program Program) played {
 	run := play(t, o, program)
 	t.Logf("%s\nthe outage ends: %s", run.story, run.ending)
 	for _, f := range run.findings {
@@ -362,4 +352,5 @@ func replay(t *testing.T, o *outage, program Program) {
 	if dir := os.Getenv("TIKV_REPAIR_KEEP"); dir != "" {
 		fixtures.CopyToDisk(t, run.struck, "/", dir)
 	}
+	return run
 }

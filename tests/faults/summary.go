@@ -98,7 +98,8 @@ func (p *person) judgeSummaryOfCheck(checked, repaired screen, isAsPrinted bool)
 	announced, all := checked.summaries(), repaired.summaries()
 	switch {
 	case len(all) == 0: // mend has lost nothing
-	case isAsPrinted && (len(announced) != 1 || Timeless(announced[0]) != Timeless(all[0])):
+	case (len(announced) != 1 || Timeless(announced[0]) != Timeless(all[0])) &&
+		!p.excuses(flagsAdded, !isAsPrinted):
 		p.find(summariesDiffer, "check has %q, and its command %q", announced, all[0])
 	case checked.says("repair: none") && !repaired.says("Data loss: none"):
 		p.find(summariesDiffer, "check announces no loss, and its command has %q", all[0])
@@ -175,9 +176,10 @@ func (v *verdict) judgeSummarized(row string, lost version, fate plan.Fate) {
 		(m.Until == 0 || m.OnLostStores || lost.commit <= m.Until) &&
 		(m.Latest == 0 || lost.commit <= m.Latest)
 	switch {
-	case !isNamed && !hasKeyRange && (table != 0 || !isInPeriod):
+	case !isNamed && !v.excuses(summaryByKeys, hasKeyRange || table == 0 && isInPeriod):
 		v.find(notSummarized, "%s has lost %s, and its table is not named", describeRow(row), lost)
-	case isNamed && needsPeriod && !isInPeriod && !v.isUnseenImport(lost):
+	case isNamed && !isInPeriod && !v.excuses(lossOfAnyAge, !needsPeriod) &&
+		!v.excuses(unseenImport, v.isUnseenImport(lost)):
 		v.find(notSummarized, "%s has lost %s, which is not in the period", describeRow(row), lost)
 	}
 }

@@ -65,9 +65,9 @@ func (p *person) workTired(r *rand.Rand) ending {
 	}
 	p.tell("the operator has slept")
 	started := len(p.findings) == 0 && t.finish()
-	// The other demands are about an operator who reads the screens.
 	p.findings = slices.DeleteFunc(p.findings, func(f finding) bool {
-		return !slices.Contains([]findingKind{rowLost, unfitStart, dutyForgotten, noEnd}, f.kind)
+		return p.excuses(tiredOperator,
+			!slices.Contains([]findingKind{rowLost, unfitStart, dutyForgotten, noEnd}, f.kind))
 	})
 	switch {
 	case !started:
@@ -192,7 +192,7 @@ func (t *tiredPerson) finish() bool {
 		checked := t.checkAndJudge()
 		repair, others := t.chooseRepair(checked), t.remember(checked)
 		switch {
-		case checked.says("pass --store-id and --cluster-id") && !t.hasClusterID():
+		case t.excusesMissingID(checked):
 			return false
 		case repair != nil:
 			if !t.runPasted(repair, checked) {
@@ -233,16 +233,14 @@ func (t *tiredPerson) judgeStart(adviser string, checked screen) {
 	v.served, v.locks = rowsOf(records), prewritesOf(records)
 	for _, row := range keysOf(t.life.history) {
 		want, got := t.life.history.at(row, v.at), v.served.at(row, mvcc.MaxTS)
-		if got.commit > v.at { // undo has reverted the rewind
+		if t.excuses(rewindUndone, got.commit > v.at) {
 			continue
 		}
 		if !v.isRight(row, want, got) && len(v.holders(row, want)) > 0 &&
-			!v.mayBeDeleted(row, want, got) && !v.isUnknowable(row, want, got) &&
-			!v.isGivenUp(row) &&
-			!v.followsMajority(row, want, got) {
+			!v.excuses(seemsDeleted, v.mayBeDeleted(row, want, got)) &&
+			!v.excusesLoss(row, want, got) {
 			t.find(rowLost, "after %s: %s (%X) is %s, and should be %s", adviser, describeRow(row),
-				row,
-				got, want)
+				row, got, want)
 			return
 		}
 	}
