@@ -2,7 +2,6 @@ package promise
 
 import (
 	"encoding/json"
-	"path/filepath"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
@@ -15,13 +14,11 @@ import (
 
 // An early discard keeps the loss and the steps of the repairs that each release has stored.
 func TestStoredRepairsOutliveDiscard(t *testing.T) {
-	found, err := filepath.Glob(filepath.Join("*", archive))
-	must(t, err)
-	for _, file := range found {
+	for _, release := range begun.releases(t) {
 		for _, s := range scenes {
-			t.Run(filepath.Dir(file)+"/"+s.name, func(t *testing.T) {
+			t.Run(release+"/"+s.name, func(t *testing.T) {
 				t.Parallel()
-				fs := fixtures.Disk(load(t, filepath.Dir(file), s))
+				fs := fixtures.Disk(begun.load(t, release, s))
 				s.finish(t, fs, s)
 				before := s.duties(t, fs)
 				for _, store := range s.stores {

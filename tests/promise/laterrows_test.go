@@ -4,48 +4,32 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
-	"github.com/tikv-repair/tikv-repair/internal/repair/saverows"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
-	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // The undo files of each release give the versions that its rewind has deleted from RocksDB. Each
 // value and each previous value is the true one, or is marked as unreadable.
 func TestStoredRewindsGiveTheirRows(t *testing.T) {
-	found, err := filepath.Glob(filepath.Join("*", archive))
-	must(t, err)
 	s := scenes[slices.IndexFunc(scenes, func(s scene) bool { return s.name == "reset-done" })]
 	history := fixtures.History(t, s.fixture)
-	for _, file := range found {
-		t.Run(filepath.Dir(file), func(t *testing.T) {
+	for _, release := range begun.releases(t) {
+		t.Run(release, func(t *testing.T) {
 			t.Parallel()
-			fs := fixtures.Disk(load(t, filepath.Dir(file), s))
-			store := rpc.NewLocal("/data")
-			defer store.Close()
-			undo.Attach(store, fs, undo.Options{})
-			saverows.Attach(store, fs, scan.Options{NoRaft: true})
-			r, err := saverows.Save(t.Context(), []rpc.Client{store},
-				saverows.Options{File: deletedrows.Options{FS: fs, File: "/rows.jsonl"}})
-			must(t, err)
+			fs := fixtures.Disk(begun.load(t, release, s))
+			r := saveRows(t, fs)
 			isBare := len(r.BareStores) > 0
 			if r.Lines == 0 || isBare != errors.Is(r.Err(), errs.ErrCorrupt) ||
 				isBare && !slices.Contains(r.Doubts, deletedrows.Unlisted) {
 				t.Errorf("%+v", r)
 			}
-			content, err := fsys.ReadFile(fs, r.File, fsys.LargeFile)
-			must(t, err)
-			judgeLines(t, content, history)
+			judgeLines(t, readFile(t, fs, r.File), history)
 		})
 	}
 }

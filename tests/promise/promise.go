@@ -1,6 +1,7 @@
 // Package promise keeps what earlier releases have stored, each release below the name of its
-// commit: repairs, reports, the state of resume, and the deleted-rows file. Tests finish and undo
-// these repairs with today's tool. lists.txt has the commands, flags and fields that scripts use.
+// commit: repairs, reports, the state of resume, the deleted-rows file, and the tables of reenter.
+// Tests finish and undo these repairs with today's tool. lists.txt has the commands, flags and
+// fields that scripts use.
 //
 // docs/internals/development.md, "How to release", says how to add a release.
 package promise

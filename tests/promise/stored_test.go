@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -68,16 +67,11 @@ var scenes = []scene{
 // Today's tool finishes each repair that a release has begun. The rows are then those that the
 // release itself would have left. Undo gives back every byte.
 func TestStoredRepairs(t *testing.T) {
-	found, err := filepath.Glob(filepath.Join("*", archive))
-	if err != nil || len(found) < 2 {
-		t.Fatalf("%d releases, %v", len(found), err)
-	}
-	for _, file := range found {
-		release := filepath.Dir(file)
+	for _, release := range begun.releases(t) {
 		for _, s := range scenes {
 			t.Run(release+"/"+s.name, func(t *testing.T) {
 				t.Parallel()
-				began := load(t, release, s)
+				began := begun.load(t, release, s)
 				unfinished := fixtures.Disk(copyOf(t, began))
 				s.status(t, unfinished)
 				s.undo(t, "undone half way", unfinished)
@@ -160,7 +154,7 @@ func (s scene) rows(t *testing.T, fs fsys.FS) {
 // A plan that this version would carry out differently changes nothing, and the error names the way
 // back.
 func TestOutdatedPlan(t *testing.T) {
-	fs := fixtures.Disk(load(t, "54c56aa", scenes[2]))
+	fs := fixtures.Disk(begun.load(t, "54c56aa", scenes[2]))
 	list, err := undo.Status(fs, "/store0", undo.WithLists)
 	must(t, err)
 	p, err := agent.ReadPlan(fs, fs.PathJoin(list[0].Path, "plan.json"))

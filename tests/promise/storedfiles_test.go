@@ -21,37 +21,54 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
-// archive is a file in the directory of each release. It contains one directory for each scene,
-// with the files that differ from the fixture of the scene. Most of their content is in the
-// fixtures, too: so the fixtures are the dictionary of the compression.
+// archive is a file in the directory of a release. It contains one directory for each scene, with
+// the files that differ from the fixture of the scene. Most of their content is in the fixtures,
+// too: so the fixtures are the dictionary of the compression.
+type archive struct {
+	file   string
+	scenes []scene
+
+	once sync.Once
+	dict []byte
+}
+
 const (
-	archive = "stored.tar.zst"
-	dictID  = 1
-	window  = 32 << 20
+	dictID = 1
+	window = 32 << 20
 )
 
-var dict struct {
-	once    sync.Once
-	content []byte
+// begun has the repairs that each release has begun.
+var begun = &archive{file: "stored.tar.zst", scenes: scenes}
+
+// releases returns the releases that have this archive.
+func (a *archive) releases(t testing.TB) []string {
+	found, err := filepath.Glob(filepath.Join("*", a.file))
+	if err != nil || len(found) == 0 {
+		t.Fatalf("no release has %s: %v", a.file, err)
+	}
+	for i, file := range found {
+		found[i] = filepath.Dir(file)
+	}
+	return found
 }
 
 // dictionary returns the content of all stores in the scenes. The zeros at the end of preallocated
 // files are left out. Compressed data refer to it from its end, so the content for a new scene must
 // come first: then the archives of earlier releases can still be read.
-func dictionary(t testing.TB) []byte {
-	dict.once.Do(func() {
-		for _, s := range scenes {
+func (a *archive) dictionary(t testing.TB) []byte {
+	a.once.Do(func() {
+		for _, s := range a.scenes {
 			fs := fixtures.Mem(t, s.fixture)
 			for _, dir := range s.stores {
 				for _, name := range files(t, fs, "/"+dir) {
 					b, err := fsys.ReadFile(memfs.New(fs), name, fsys.LargeFile)
 					must(t, err)
-					dict.content = append(dict.content, bytes.TrimRight(b, "\x00")...)
+					a.dict = append(a.dict, bytes.TrimRight(b, "\x00")...)
 				}
 			}
 		}
 	})
-	return dict.content
+	return a.dict
 }
 
 func must(t testing.TB, err error) {
@@ -80,10 +97,10 @@ func files(t testing.TB, fs vfs.FS, dir string) (out []string) {
 }
 
 // load returns the stores of a scene as a release has left them.
-func load(t testing.TB, release string, s scene) *vfs.MemFS {
+func (a *archive) load(t testing.TB, release string, s scene) *vfs.MemFS {
 	t.Helper()
 	fs := fixtures.Mem(t, s.fixture)
-	entries(t, release, s.name, func(h *tar.Header, b []byte) {
+	a.entries(t, release, s.name, func(h *tar.Header, b []byte) {
 		name := "/" + strings.TrimPrefix(h.Name, s.name+"/")
 		must(t, fs.MkdirAll(path.Dir(name), 0o755))
 		if h.Typeflag == tar.TypeLink {
@@ -99,12 +116,12 @@ func load(t testing.TB, release string, s scene) *vfs.MemFS {
 }
 
 // entries calls fn for each file that a release has stored for a scene.
-func entries(t testing.TB, release, scene string, fn func(*tar.Header, []byte)) {
+func (a *archive) entries(t testing.TB, release, scene string, fn func(*tar.Header, []byte)) {
 	t.Helper()
-	f, err := os.Open(filepath.Join(release, archive))
+	f, err := os.Open(filepath.Join(release, a.file))
 	must(t, err)
 	defer f.Close()
-	z, err := zstd.NewReader(f, zstd.WithDecoderDictRaw(dictID, dictionary(t)),
+	z, err := zstd.NewReader(f, zstd.WithDecoderDictRaw(dictID, a.dictionary(t)),
 		zstd.WithDecoderMaxWindow(window))
 	must(t, err)
 	defer z.Close()

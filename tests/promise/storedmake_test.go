@@ -16,46 +16,57 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// STORE_RELEASE=COMMIT builds that release, lets it begin the repairs of scenes, and writes
-// COMMIT/stored.tar.zst. Scenes that are stored already stay as they are.
+// STORE_RELEASE=COMMIT builds that release, lets it make the repairs of all scenes, and writes the
+// archives in COMMIT. Scenes that are stored already stay as they are.
 func TestStoreRelease(t *testing.T) {
 	release := os.Getenv("STORE_RELEASE")
 	if release == "" {
 		t.Skip("STORE_RELEASE names no commit")
 	}
 	o := &old{T: t, program: build(t, release)}
-	var out bytes.Buffer
-	z, err := zstd.NewWriter(&out, zstd.WithEncoderDictRaw(dictID, dictionary(t)),
-		zstd.WithEncoderLevel(zstd.SpeedBestCompression), zstd.WithWindowSize(window))
-	must(t, err)
-	w := tar.NewWriter(z)
-	for _, s := range scenes {
-		if keep(t, w, release, s) {
-			continue
-		}
-		o.pristine = fixtures.Dir(t, s.fixture, fixtures.WithPD())
+	o.store(release, begun, func(s scene) {
 		for try := 1; !o.begin(s); try++ {
 			if try == 100 {
 				t.Fatalf("%s: the program was never killed at the right moment", s.name)
 			}
 		}
+	})
+	for _, r := range unsavedRewinds {
+		o.store(release, r.archive, func(s scene) { o.rewind(r, s) })
+	}
+}
+
+// store writes an archive. play leaves the stores of a scene in root.
+func (o *old) store(release string, a *archive, play func(scene)) {
+	t := o.T
+	var out bytes.Buffer
+	z, err := zstd.NewWriter(&out, zstd.WithEncoderDictRaw(dictID, a.dictionary(t)),
+		zstd.WithEncoderLevel(zstd.SpeedBestCompression), zstd.WithWindowSize(window))
+	must(t, err)
+	w := tar.NewWriter(z)
+	for _, s := range a.scenes {
+		if a.keep(t, w, release, s) {
+			continue
+		}
+		o.pristine = fixtures.Dir(t, s.fixture, fixtures.WithPD())
+		play(s)
 		must(t, os.RemoveAll(filepath.Join(o.root, "pd")))
 		save(t, w, s, o.root, o.pristine)
 	}
 	must(t, w.Close())
 	must(t, z.Close())
-	file := filepath.Join(release, archive)
+	file := filepath.Join(release, a.file)
 	must(t, os.MkdirAll(release, 0o755))
 	must(t, os.WriteFile(file, out.Bytes(), 0o644))
 	t.Logf("%s: %d bytes", file, out.Len())
 }
 
 // keep copies the files of a scene from the archive. It returns false if there are none.
-func keep(t *testing.T, w *tar.Writer, release string, s scene) (kept bool) {
-	if _, err := os.Stat(filepath.Join(release, archive)); err != nil {
+func (a *archive) keep(t *testing.T, w *tar.Writer, release string, s scene) (kept bool) {
+	if _, err := os.Stat(filepath.Join(release, a.file)); err != nil {
 		return false
 	}
-	entries(t, release, s.name, func(h *tar.Header, b []byte) {
+	a.entries(t, release, s.name, func(h *tar.Header, b []byte) {
 		kept = true
 		must(t, w.WriteHeader(h))
 		_, err := w.Write(b)

@@ -1,0 +1,171 @@
+package promise
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/saverows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+)
+
+// unsavedRewind is a finished reset that has written no deleted-rows file. Only its undo files have
+// the rows. Releases since 0.10.0 have an archive for each.
+type unsavedRewind struct {
+	archive *archive
+	to      mvcc.TS // 0 is T2 of the fixture
+	isLarge bool    // the store first gets more new records than a rewind lists
+}
+
+func oneScene(name, fixture string) *archive {
+	return &archive{file: name + ".tar.zst",
+		scenes: []scene{{name: name, fixture: fixture, stores: []string{"data"}}}}
+}
+
+var unsavedRewinds = []unsavedRewind{
+	{oneScene("large-tidb", "tidb-tables"), 471397455505915905, true},
+	{oneScene("large-titan", "single-titan"), 0, true},
+	{oneScene("encrypted", "single-encrypted"), 0, false},
+}
+
+// outcome is what the release has made of an unsavedRewind. The archive has it as outcomeFile.
+type outcome struct {
+	// Files is the result of filesOf before the rewind.
+	Files map[string]string
+	// Rows is the digest of the store after the rewind.
+	Rows string
+	// Deleted is the digest of a file that the rewind of a copy has written at once.
+	Deleted string
+}
+
+const outcomeFile = "outcome.json"
+
+// The undo files give the rows that the release would have saved at once. Until then, discard
+// refuses. Undo gives back every byte.
+func TestStoredUnsavedRewinds(t *testing.T) {
+	for _, r := range unsavedRewinds {
+		s := r.archive.scenes[0]
+		for _, release := range r.archive.releases(t) {
+			t.Run(release+"/"+s.name, func(t *testing.T) {
+				t.Parallel()
+				fs := fixtures.Disk(r.archive.load(t, release, s))
+				var want outcome
+				must(t, json.Unmarshal(readFile(t, fs, "/"+outcomeFile), &want))
+				if digest(t, fs, "/data") != want.Rows {
+					t.Error("the store has other rows than the release left")
+				}
+				_, err := undo.Discard(fs, "/data", undo.Options{})
+				if !strings.Contains(fmt.Sprint(err), "rows-not-saved") {
+					t.Fatal("discard: ", err)
+				}
+				saved := saveRows(t, fs)
+				must(t, saved.Err())
+				if got := digestDeleted(t, readFile(t, fs, saved.File)); got != want.Deleted {
+					t.Errorf("the deleted rows are %s, want %s", got, want.Deleted)
+				}
+				_, err = undo.Undo(fs, "/data", undo.Options{})
+				must(t, err)
+				fixtures.SameTree(t, "undone", filesOf(t, fs, "/data"), want.Files)
+			})
+		}
+	}
+}
+
+func readFile(t *testing.T, fs fsys.FS, name string) []byte {
+	t.Helper()
+	b, err := fsys.ReadFile(fs, name, fsys.LargeFile)
+	must(t, err)
+	return b
+}
+
+// saveRows writes the deleted-rows file of the store /data.
+func saveRows(t *testing.T, fs fsys.FS) *saverows.Result {
+	t.Helper()
+	store := rpc.NewLocal("/data")
+	defer store.Close()
+	undo.Attach(store, fs, undo.Options{})
+	saverows.Attach(store, fs, scan.Options{NoRaft: true})
+	r, err := saverows.Save(t.Context(), []rpc.Client{store},
+		saverows.Options{File: deletedrows.Options{FS: fs, File: "/rows.jsonl"}})
+	must(t, err)
+	return r
+}
+
+// filesOf returns a digest of each file of a store but the undo files, by its path below dir.
+func filesOf(t *testing.T, fs fsys.FS, dir string) map[string]string {
+	files := map[string]string{}
+	for name, sum := range fixtures.Tree(t, fs, dir, "tikv-repair") {
+		files[strings.TrimPrefix(name, dir)] = sum
+	}
+	return files
+}
+
+// digestDeleted sums up the versions in a deleted-rows file. Later releases may add other fields.
+func digestDeleted(t *testing.T, content []byte) string {
+	h, n := sha256.New(), 0
+	for text := range bytes.Lines(content) {
+		var line struct {
+			CommitTS                               mvcc.TS `json:"commit_ts"`
+			Transaction, Table, Change, Key, Value string
+			BeforeValue                            *string `json:"before_value"`
+			Row, Before                            map[string]json.RawMessage
+		}
+		must(t, json.Unmarshal(text, &line))
+		must(t, json.NewEncoder(h).Encode(line))
+		n++
+	}
+	return fmt.Sprintf("%d lines, %x", n, h.Sum(nil))
+}
+
+// rewind lets the release rewind a new copy of the fixture in root.
+func (o *old) rewind(r unsavedRewind, s scene) {
+	t := o.T
+	o.fresh()
+	fs, dir := fixtures.Disk(fsys.NewOS()), filepath.Join(o.root, "data")
+	if r.to == 0 {
+		r.to = mvcc.TS(fixtures.Facts(t, s.fixture).T2)
+	}
+	reset := "$T reset --yes --safe-point 1 --to-ts " + r.to.String()
+	if fixtures.IsEncrypted(s.fixture) {
+		reset += " --master-key-file master.key"
+	}
+	if r.isLarge {
+		must(t, many.Put(fs, dir, newRows(r.to, deletedrows.MaxListed+1000)...))
+		reset += " --force=most-rows-lost"
+	}
+	out := outcome{Files: filesOf(t, fs, dir)}
+	out.Deleted = digestDeleted(t, o.shell(`mkdir copy; cp -a data copy; `+reset+
+		` --deleted-rows copy/rows.jsonl copy/data >&2; cat copy/rows.jsonl; rm -r copy`))
+	o.shell(reset + " data")
+	out.Rows = digest(t, fs, dir)
+	text, err := json.Marshal(out)
+	must(t, err)
+	must(t, os.WriteFile(filepath.Join(o.root, outcomeFile), text, 0o644))
+}
+
+// newRows returns n records after a timestamp: one transaction inserts 10,000 rows, and the others
+// update them.
+func newRows(after mvcc.TS, n int) []report.Record {
+	records := make([]report.Record, n)
+	for i := range records {
+		start := after + mvcc.TS(1+i/10_000)<<18
+		w := mvcc.Write{Type: mvcc.WritePut, StartTS: start, HasShortValue: true,
+			ShortValue: []byte("new")}
+		records[i] = report.Record{CF: scan.CFWrite, Value: w.Append(nil),
+			Key: mvcc.DataKey(fmt.Appendf(nil, "new%04d", i%10_000), start+1)}
+	}
+	return records
+}
