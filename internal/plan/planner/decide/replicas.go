@@ -135,6 +135,14 @@ func isUsable(p *report.PeerReport, refused Refusals) bool {
 	return hasData || p.HasSnapshot()
 }
 
+// isDiscarded tells whether the operator has given up the rows of a replica, with --tombstone or
+// --recreate. Any other refusal only forbids to keep the replica.
+func (rs *replicaSet) isDiscarded(p *report.PeerReport) bool {
+	at := report.RegionStore{Region: p.RegionID, Store: p.StoreID}
+	return rs.Refused[at] != "" &&
+		(slices.Contains(rs.Opt.Tombstones, at) || slices.Contains(rs.Opt.Recreate, p.RegionID))
+}
+
 // whyUnusable returns why a replica is not usable.
 func (rs *replicaSet) whyUnusable(p *report.PeerReport) string {
 	return cmp.Or(rs.Refused[report.RegionStore{Region: p.RegionID, Store: p.StoreID}], p.Reason,

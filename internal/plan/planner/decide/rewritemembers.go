@@ -104,6 +104,10 @@ func (ch *clusterHealth) whyCannotStay(g *RegionReplicas, p *report.PeerReport,
 		return ownHistory
 	case !sameRange(p.Region, &leader.desc):
 		return "it has another range"
+	case g.best.Gaps != "" && p.Gaps == "" && p.Last >= g.best.Truncated.Index:
+		// The best replica has won in spite of its gaps, for example because an ingest keeps p from
+		// catching up. An intact replica stays beside it only if it lags behind its entire log.
+		return keptMayLackRecords
 	}
 	return ""
 }

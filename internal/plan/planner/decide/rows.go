@@ -146,15 +146,14 @@ func (join *rowJoin) logAddsWrites(p *report.PeerReport) bool {
 }
 
 // replicasWithRows returns the replicas that may have rows in join.spans, in their data or their
-// logs. It leaves out a replica from before an earlier repair: its rows may have been deleted
-// since.
+// logs. That includes a replica that the plan cannot keep, unless the operator has discarded it.
+// It leaves out a replica from before an earlier repair: its rows may have been deleted since.
 func (cp *changePlanner) replicasWithRows(join *rowJoin) (out []*report.PeerReport) {
 	addSource := func(p *report.PeerReport) {
 		end, _ := p.LogEnd()
-		at := report.RegionStore{Region: p.RegionID, Store: p.StoreID}
 		// The kept replica is a source, too, if its log goes on after the entries that it applies.
 		canAdd := p != join.kept || end > join.afterLog.Index
-		trusted := p.Usable && cp.replicas.Refused[at] == "" && !cp.isGivenUp(p) &&
+		trusted := p.Usable && !cp.replicas.isDiscarded(p) && !cp.isGivenUp(p) &&
 			!missedRepairOf(p, join.kept)
 		if canAdd && trusted && !slices.Contains(out, p) {
 			out = append(out, p)
