@@ -59,7 +59,7 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 			lockEvidence(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
 		}
 		if !s.showsOnlyRefusal() {
-			s.addFeeds(p)
+			s.addFeeds(p, loss)
 		}
 		// The loss comes last, so that it is in sight at the question, and still above the result.
 		section := s.addLoss(p, loss, sum.Loss)

@@ -2,10 +2,13 @@ package render
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 )
 
 // FeedsTitle names the lines of Feeds.
@@ -50,10 +53,28 @@ func describeFeed(f pdstate.ReplicationTask) string {
 	return fmt.Sprintf("%s: checkpoint %s (%s)", line, f.Checkpoint.RFC3339(), f.Checkpoint)
 }
 
-// addFeeds says what is unknown about the feeds. The loss summary names those that may have lost
-// commits, so only --verbose lists the others.
-func (s *screen) addFeeds(p *plan.Plan) {
+// NameLiveFeeds names the feeds that run, or can be resumed; "" if there are none. No number of
+// changefeeds hides a log backup.
+func NameLiveFeeds(all []pdstate.ReplicationTask) string {
+	const most = 3
+	live := slices.DeleteFunc(slices.Clone(all), pdstate.ReplicationTask.HasEnded)
+	programOf := func(f pdstate.ReplicationTask) string { return string(f.Program) }
+	var names []string
+	for _, g := range groupBy(live, programOf) {
+		names = append(names, joinFirst(mapSlice(g, pdstate.ReplicationTask.String), most))
+	}
+	return strings.Join(names, ", ")
+}
+
+// addFeeds names the feeds that cannot simply continue after the plan, and says what is unknown.
+// A loss breaks a feed whatever its checkpoint is, which only --verbose shows.
+func (s *screen) addFeeds(p *plan.Plan, lost *loss.Summary) {
 	var d term.Doc
+	if p.PD != nil && p.Busy() > 0 && (p.MayLose() || lost.LosesCommits()) {
+		if names := NameLiveFeeds(p.PD.Feeds); names != "" {
+			d.Item(term.Warning, "the repair breaks %s. resume prints the steps", names)
+		}
+	}
 	if doubt := doubtAboutFeeds(p); doubt != "" {
 		d.Item(term.Note, "%s", doubt)
 	}

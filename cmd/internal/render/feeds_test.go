@@ -33,3 +33,21 @@ func TestFeedsWarnOnlyWithAReason(t *testing.T) {
 		}
 	}
 }
+
+// A log backup lags by minutes, so its checkpoint is often before T. The rewind breaks it anyway.
+func TestPreviewNamesTheBrokenFeeds(t *testing.T) {
+	sum := disaster()
+	feeds := []pdstate.ReplicationTask{
+		{Program: pdstate.TiCDC, Name: "ended", State: "removed", Checkpoint: at - second}}
+	for _, name := range strings.Fields("a b c d e f") {
+		feeds = append(feeds,
+			pdstate.ReplicationTask{Program: pdstate.TiCDC, Name: name, Checkpoint: at - second})
+	}
+	feeds = append(feeds,
+		pdstate.ReplicationTask{Program: pdstate.BR, Name: "nightly", Checkpoint: at - second})
+	sum.Plan.PD = &pdstate.ClusterState{Stores: []pdstate.Store{{ID: 1}}, Feeds: feeds}
+	sum.Plan.Problems, sum.Loss.Listed = nil, nil
+	text := strings.Join(strings.Fields(CommandInfo{Command: "reset"}.Cluster(sum).String()), " ")
+	has(t, text, `the repair breaks changefeed "a", changefeed "b", changefeed "c" and 3 more, `+
+		`log backup "nightly".`)
+}

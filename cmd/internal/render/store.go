@@ -52,6 +52,9 @@ func (r CommandInfo) Apply(p *plan.Plan, res *agent.Result) *term.Doc {
 			s.addRewoundVersions(section, rewound)
 		}
 		s.addTransactions(p)
+		if p.PD != nil {
+			s.addFeeds(p, loss)
+		}
 		s.addDamage(problems.damage)
 		var changes, checks term.Doc
 		s.addEdits(&changes, res.Lines, describeEdit)
