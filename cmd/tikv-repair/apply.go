@@ -48,7 +48,7 @@ func (a *app) applyCmd() *cobra.Command {
 		if o.until != "" && o.until != "fence" {
 			return term.Usagef("--until is fence, not %q", o.until)
 		}
-		a.checkBeforeStop = func() error { return a.checkPlanFile(o.plan) }
+		a.checkBeforeStop = func() error { return a.checkApplyBeforeStop(cmd.Context(), &o) }
 		return nil
 	}
 	cmd.Args = dirsOrPD(&o.pd)

@@ -53,8 +53,9 @@ func TestFutureTIsRefused(t *testing.T) {
 }
 
 // newServing returns a prod in which all servers run.
-func newServing(t *testing.T) prod {
-	pd := playPD(t)
+func newServing(t *testing.T) prod { return servedBy(t, playPD(t)) }
+
+func servedBy(t *testing.T, pd *replay) prod {
 	const members = "GET /pd/api/v1/members"
 	pd.answers[members] = pd.answers[members][1:] // the first says that PD is starting
 	p := newProd(t, pd.URL)

@@ -143,6 +143,9 @@ func (a *app) applyTailCmd() *cobra.Command {
 		}
 		return a.editRegions(cmd, args[0], regionedit.ApplyTail, ra, &o)
 	})
+	cmd.PreRun = func(*cobra.Command, []string) {
+		a.checkEditBeforeStop(cmd, regionedit.Args{Regions: o.ids()}, &o)
+	}
 	o.add(a, cmd, "`ids` of the regions (default all with committed entries)")
 	cmd.Flags().Var(new(term.Places), "from",
 		"data `directory` of a more complete store; repeat for more")
@@ -161,6 +164,7 @@ func (a *app) cutTailCmd() *cobra.Command {
 		if o.all == (len(o.regions) > 0) { // both flags, or neither
 			return term.Usagef("missing flag: --regions IDS, or --all")
 		}
+		a.checkEditBeforeStop(cmd, regionedit.Args{Regions: o.ids()}, &o)
 		return nil
 	}
 	o.add(a, cmd, "`ids` of the regions")
@@ -179,6 +183,7 @@ func (a *app) tombstoneCmd() *cobra.Command {
 		if len(o.regions) == 0 {
 			return term.Usagef("missing flag: --regions IDS")
 		}
+		a.checkEditBeforeStop(cmd, regionedit.Args{Regions: o.ids()}, &o)
 		return nil
 	}
 	o.add(a, cmd, "`ids` of the regions")
@@ -198,6 +203,7 @@ func (a *app) setPeersCmd() *cobra.Command {
 			return term.Usagef("missing flag: --regions ID, the id of one region")
 		}
 		peers, err = parsePeers(list)
+		a.checkEditBeforeStop(cmd, regionedit.Args{Regions: o.ids(), Peers: peers}, &o)
 		return err
 	}
 	o.add(a, cmd, "`id` of the region")

@@ -43,7 +43,10 @@ func (a *app) mendCmd() *cobra.Command {
 		}
 		return a.mendStore(cmd.Context(), args[0], &o)
 	})
-	cmd.PreRunE = func(*cobra.Command, []string) error { return o.parse() }
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		a.checkBeforeStop = func() error { return a.checkNotMixed(cmd) }
+		return o.parse()
+	}
 	f := cmd.Flags()
 	o.addCommon(a, f)
 	a.LookInFlag(f)

@@ -101,6 +101,13 @@ func (c *Cluster) addFailedAddresses(ctx context.Context, a *Arguments) {
 	}
 }
 
+// NameFailedStores returns the values that --failed-stores has for the planner, if PD is known.
+func (c *Cluster) NameFailedStores(ctx context.Context) []string {
+	a := Arguments{FailedStores: c.failedNonNodes()}
+	c.addFailedAddresses(ctx, &a)
+	return append(a.FailedStores, c.StillFailedStores()...)
+}
+
 // StillFailedStores returns the ids of the stores that the last repair has given up, so that a
 // second repair names them again. It must, because resume tells PD only of the failed stores in the
 // newest plan.

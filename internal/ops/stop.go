@@ -39,6 +39,9 @@ func (c *Cluster) stopIfNeeded(ctx context.Context) (stopped bool, _ error) {
 	if err := c.refuseUnaskedStop(); err != nil {
 		return false, err
 	}
+	if _, err := c.chooseMembers(ctx); err != nil {
+		return false, err
+	}
 	if err := c.env.CheckBeforeStop(); err != nil {
 		return false, err
 	}

@@ -45,6 +45,8 @@ func modeOf(o *ClusterOptions, fixedPlan *plan.Plan) mode {
 		isMend:          o.Plan.Mend != nil,
 	}
 	switch {
+	case o.Plan.Running: // damage may be an illusion, so nothing is searched or healed
+		m.reading = agent.ReadStrict
 	case m.onePart:
 		m.reading = readingForOnePart(fixedPlan)
 	case m.planIsFixed:

@@ -167,6 +167,7 @@ func (d *driver) job(s rpc.Client) agent.Job {
 		Typed:     o.Typed,
 		Version:   o.Version,
 		DryRun:    o.DryRun,
+		MayRun:    o.Plan.Running,
 		Now:       o.Now,
 		Quick:     o.Quick,
 		RaftLost:  o.RaftLost,

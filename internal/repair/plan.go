@@ -110,7 +110,7 @@ func (d *driver) hasFoundTLate() bool {
 // that depend on T: the stores were opened and examined before T was known.
 func (d *driver) takeConsistentT(ctx context.Context) error {
 	d.options.Plan = d.options.Plan.At(d.plan.Consistency)
-	if d.options.Plan.ToTS == 0 && d.mode.reading == agent.ReadStrict {
+	if d.options.Plan.ToTS == 0 && d.mode.reading == agent.ReadStrict && !d.options.Plan.Running {
 		// Only a rewind would meet the damage that strict reading has not looked for.
 		d.options.expectsNoRewind, d.options.Plan.Found = true, nil
 		return errAgain

@@ -13,10 +13,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Running describes a repair whose servers are not stopped yet.
@@ -24,7 +26,9 @@ type Running struct {
 	// Reports is nil if the stores are not to be read. PD is empty if it cannot be asked.
 	Reports Reports
 	PD      pdstate.ClusterState
-	Plan    plan.Options
+	// PDRegions are for Rehearse, and may be nil. They were read before the stores.
+	PDRegions []raftstate.Region
+	Plan      plan.Options
 	// LosesStores stands for Plan.FailedStores, whose ids may not be known yet.
 	LosesStores bool
 	// MayServe: the stop may cause an outage.
@@ -42,6 +46,10 @@ type Outlook struct {
 	Price *report.Price
 	// DeletesNothing: all stores are known to have no commit after the operator's T.
 	DeletesNothing bool
+	// Rehearse sets these two. Loss is that of the lost stores; nil without any. IsIncomplete: it
+	// has not got as far as the preview, so more refusals can follow the stop.
+	Loss         *loss.Summary
+	IsIncomplete bool
 }
 
 // MakesStopNeedless tells whether a rewind is all that the repair would do, and deletes nothing.
@@ -120,6 +128,10 @@ func selectProblems(all []problem.Record, kinds ...problem.Problem) []problem.Re
 	})
 }
 
+// problemsAtT depend on the data at the operator's T, which no longer changes.
+var problemsAtT = []problem.Problem{new(problem.JobAtT), new(problem.ReusedIDs),
+	new(problem.IngestedAfterT), new(problem.TornTransactions), new(problem.SafePointAboveT)}
+
 // foreseeRewind plans the rewind from the reports, and lets the stores count its commits.
 func (r Running) foreseeRewind(in *report.Input, out *Outlook) {
 	o := plan.Options{PlanID: "precheck", Running: true, ToTS: r.Plan.ToTS,
@@ -138,12 +150,8 @@ func (r Running) foreseeRewind(in *report.Input, out *Outlook) {
 		}
 		return
 	}
-	// These problems depend on the data at T, which no longer changes. After a loss, the repair may
-	// keep other replicas than this plan.
-	if !r.LosesStores {
-		out.Problems = append(out.Problems, selectProblems(p.Problems, new(problem.JobAtT),
-			new(problem.ReusedIDs), new(problem.IngestedAfterT), new(problem.TornTransactions),
-			new(problem.SafePointAboveT))...)
+	if !r.LosesStores { // otherwise the repair may keep other replicas than this plan
+		out.Problems = append(out.Problems, selectProblems(p.Problems, problemsAtT...)...)
 	}
 	out.Price = r.countCommits(in, p)
 	out.DeletesNothing = out.Price != nil && out.Price.Commits == 0 && out.Price.Newest <= o.ToTS &&

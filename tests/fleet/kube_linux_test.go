@@ -126,6 +126,9 @@ func refusalsChangeNothing(s *site) {
 	s.Want(16, "tombstone --yes basic-tikv-0"+s.kube, "missing flag")
 	s.Want(1, "reset --yes --to-ts 2020-01-01T00:00:00Z --safe-point 2021-01-01T00:00:00Z"+s.kube,
 		"no server was stopped")
+	s.Want(1, "reset --yes --to-ts 2026-11-21T04:58:35Z"+s.kube, "most-rows-lost",
+		"no server was stopped")
+	s.Want(16, "tombstone --yes --regions 123456 basic-tikv-0"+s.kube, "no server was stopped")
 	s.Want(16, "recover --yes basic-tikv-0"+s.kube, "it would stop basic-pd-0")
 	s.Want(declined, "recover"+s.kube, "pause the operator", "scale these StatefulSets to 0")
 

@@ -100,6 +100,13 @@ func (r rehearser) FindStoppedOthers() []string {
 	return r.Nodes.Cluster.FindStoppedOthers(r.ctx).IDs()
 }
 
+// Rehearse lets dryRun read some stores, which may be running, and gives it its time limit.
+func (a *App) Rehearse(dirs []string, dryRun func([]rpc.Client, *repair.DryRun) error) error {
+	stores := a.AtAll(a.TryReach(dirs))
+	defer closeLocal(stores)
+	return dryRun(stores, &repair.DryRun{Patience: a.patience()})
+}
+
 // tryOn makes a dry run on some stores.
 func (r rehearser) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
 	stores := r.AtAll(r.TryReach(dirs))

@@ -32,7 +32,7 @@ import (
 type Host struct {
 	FS   fsys.FS
 	Scan scan.Options
-	// Running lets a witness open while TiKV runs on it; may be nil.
+	// Running lets a witness, or the store of a dry run, open while TiKV runs on it; may be nil.
 	Running *scan.Running
 	// Logs is for collect.Options, if check has enabled it.
 	Logs *collect.LogCache
@@ -72,6 +72,7 @@ type Job struct {
 	Typed   []hint.Flag
 	Version string // of the tool
 	DryRun  bool
+	MayRun  bool // only with DryRun: TiKV may run on the store
 	Now     time.Time
 	// Threads is 0 if the store takes its share of Host.Threads: AtOnce stores of the host work
 	// side by side.
@@ -144,6 +145,9 @@ func (a *agent) startJob(ctx context.Context, j Job) scan.Options {
 	so.Mode, so.Memory, so.Threads = fsys.LockToWrite(j.DryRun), j.Memory, j.Threads
 	so.Overrides.RaftLost = so.Overrides.RaftLost || j.RaftLost
 	so.StoreID, so.ClusterID = j.StoreID, j.ClusterID
+	if j.DryRun && j.MayRun {
+		so.Running = a.host.Running
+	}
 	if j.OnlyAnswers {
 		so.Mode, so.StoreID, so.ClusterID = fsys.LockShared, 0, 0
 		so.Overrides = engine.Overrides{Warn: so.Overrides.Warn, WorkDir: so.Overrides.WorkDir}

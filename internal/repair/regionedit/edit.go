@@ -12,6 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -39,6 +40,8 @@ type Options struct {
 	Consulted []rpc.Client
 	// Others show whether the rows of a deleted replica survive; nil without a deployment.
 	Others repair.Others
+
+	mayRun bool // set by Rehearse
 }
 
 // Command is the name of a command that changes regions of one store.
@@ -96,7 +99,7 @@ func Edit(ctx context.Context, store rpc.Client, o Options) (*agent.Result, erro
 	return repair.One(ctx, store, o.Others, runOptions, o.Preview,
 		func(ctx context.Context) (repair.Edit, error) {
 			start, err := askBegin.Of(ctx, store, request{o.Command, args, o.Force, o.DryRun,
-				o.Threads, o.Now, o.Version, o.Typed})
+				o.mayRun, o.Threads, o.Now, o.Version, o.Typed})
 			if err != nil {
 				return repair.Edit{}, err
 			}
@@ -114,6 +117,27 @@ func Edit(ctx context.Context, store rpc.Client, o Options) (*agent.Result, erro
 			}
 			return askPlan.Of(ctx, store, rpc.Empty{})
 		})
+}
+
+// Rehearse makes a dry run of Edit on a store that may be running. It returns the problems and the
+// error that the stop of that store cannot change, such as a region that is not there.
+func Rehearse(ctx context.Context, store rpc.Client, o Options) (lasting []problem.Record,
+	_ error) {
+	o.DryRun, o.mayRun = true, true
+	o.Preview = func(r *agent.Result) {
+		for _, p := range r.Problems {
+			// The other commands change only regions with unapplied entries, which come and go.
+			isCertain := o.Command == SetPeers || o.Command == Tombstone
+			if isCertain && (p.Name == new(problem.MultiStore).Name() ||
+				p.Name == new(problem.LastReplica).Name()) {
+				lasting = append(lasting, p)
+			}
+		}
+	}
+	if _, err := Edit(ctx, store, o); errors.Is(err, errs.ErrUsage) {
+		return nil, err
+	}
+	return lasting, errs.Interrupted(ctx)
 }
 
 // explainSourceError handles a source that cannot be read while an interrupted edit continues. The

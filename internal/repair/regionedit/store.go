@@ -75,6 +75,7 @@ type request struct {
 	Args    json.RawMessage // the encoded Arguments of the command
 	Force   map[string]bool
 	DryRun  bool
+	MayRun  bool
 	Threads int
 	Now     time.Time
 	Version string
@@ -121,6 +122,9 @@ func (d *directory) begin(ctx context.Context, req request) (editStart, error) {
 func (d *directory) openForEdit(req request) (*scan.Store, error) {
 	options := d.Scan
 	options.Mode = fsys.LockToWrite(req.DryRun)
+	if req.DryRun && req.MayRun {
+		options.Running = d.Running
+	}
 	s, err := scan.Open(d.FS, d.local.Dir(), options)
 	if err != nil {
 		const begunWriting = false
