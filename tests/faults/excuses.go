@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -18,8 +19,12 @@ import (
 // the keys and the time that the program has named, and that the true history bears out.
 
 // detailsOf returns the details of all problems of one name that the repairs have stated.
-func detailsOf[T any](v *verdict, name string) (out []T) {
-	for _, s := range v.readStatements() {
+func detailsOf[T any](v *verdict, name string) []T {
+	return detailsIn[T](v.t, v.readStatements(), name)
+}
+
+func detailsIn[T any](t testing.TB, statements []statement, name string) (out []T) {
+	for _, s := range statements {
 		problems := slices.Clone(s.Plan.Problems)
 		for _, store := range s.Stores {
 			problems = append(problems, store.Problems...)
@@ -27,7 +32,7 @@ func detailsOf[T any](v *verdict, name string) (out []T) {
 		for _, p := range problems {
 			if p.Name == name {
 				var details T
-				must(v.t, json.Unmarshal(p.Details, &details))
+				must(t, json.Unmarshal(p.Details, &details))
 				out = append(out, details)
 			}
 		}
@@ -181,11 +186,27 @@ func (p *person) isAboutT(name string) bool {
 		return len(p.landed) > 0 || allPass(detailsOf[problem.TornTransactions](v, name),
 			func(torn problem.TornTransactions) bool { return v.mayLookTorn(torn.Since - 1) })
 	case "ingested-after-t":
-		// An operator who has given up T keeps the flag, which then accepts nothing.
 		imports := detailsOf[problem.IngestedAfterT](&verdict{person: p}, name)
-		return len(imports) == 0 || allPass(imports, l.hasImport)
+		if len(imports) == 0 && p.repair.toTS != p.toTS { // the flag is left from the first T
+			imports = detailsIn[problem.IngestedAfterT](p.t, p.stateFirstRewind(), name)
+		}
+		return allPass(imports, l.hasImport)
 	}
 	return false
+}
+
+// stateFirstRewind returns the statement of a rewind to the T that the operator has typed first, on
+// the disks of that time. It leaves no trace in the outage.
+func (p *person) stateFirstRewind() []statement {
+	first := *p
+	first.toTS = p.repair.toTS
+	out := first.runOn(clone(p.t, p.struck), 0, slices.Concat([]string{"recover"},
+		first.planFlags(), p.moreArgs, p.dirs(), []string{"--dry-run", "--json"}))
+	var s statement
+	if json.Unmarshal([]byte(out.stdout), &s) != nil {
+		return nil
+	}
+	return []statement{s}
 }
 
 // allPass tells whether a list has elements, and each of them passes a test.
