@@ -81,6 +81,22 @@ func (s *site) readDisk(i int) *disk {
 	return out
 }
 
+// regionsOf returns the regions whose rows a store has. If the store does not open because of a
+// false record, these are the regions from before that fault.
+func (s *site) regionsOf(i int, d *disk) (regions []raftstate.Region) {
+	for _, r := range d.replicas {
+		regions = append(regions, r.Region)
+	}
+	if regions == nil {
+		store{s.t, s.sound, s.life.dirs[i]}.look(func(o *scan.Store) {
+			for _, r := range o.LiveRegions() {
+				regions = append(regions, r.State.Region)
+			}
+		})
+	}
+	return regions
+}
+
 // onlyLostLogEnds tells whether all faults of a store take whole records from the end of its raft
 // store, so that the files look like those of an earlier time.
 func (s *site) onlyLostLogEnds(store int) bool {

@@ -56,8 +56,6 @@ var (
 var (
 	logsMayEndEarly = newExcuse("logs-may-end-early",
 		"a store was down or has damaged files, so each recently written region may lag")
-	unreadableStore = newExcuse("unreadable-store",
-		"the judge cannot tell which replicas a store has")
 	lagBelowSafePoint = newExcuse("lag-below-safe-point",
 		"a lag or silence begins below the safe point, so no T above it helps")
 	offerWithoutLull = newExcuse("offer-without-lull",

@@ -49,11 +49,11 @@ func (v *verdict) holdings() (all []holding) {
 	rows := keysOf(v.life.history)
 	slices.Sort(rows)
 	for n, d := range v.readDisks() {
-		for _, r := range d.replicas {
+		for _, r := range v.regionsOf(v.given[n], d) {
 			h := holding{store: v.given[n], keys: keyrange.Span{Start: r.StartKey, End: r.EndKey},
 				misses: mvcc.MaxTS}
 			i, _ := slices.BinarySearch(rows, string(r.StartKey))
-			for ; i < len(rows) && (slot{key: rows[i]}).in(r.Region); i++ {
+			for ; i < len(rows) && (slot{key: rows[i]}).in(r); i++ {
 				for _, x := range v.life.history[rows[i]] {
 					if slices.Contains(d.rows[rows[i]], x) {
 						h.has = append(h.has, x.commit)
@@ -118,16 +118,10 @@ func (v *verdict) judgePrice() {
 	case v.excuses(logsMayEndEarly, v.at >= before(lag, mostWithoutLag)):
 	case v.excuses(recentGC,
 		setBy.Torn > 0 && !v.statesSafePoint && v.isUnknownGarbage(v.life.safePoint-1)):
-	case v.excuses(unreadableStore, v.hasUnknownReplicas()):
 	default:
 		v.find(needlessLoss, "T is %s before the first lag or the end; it was set by %+v",
 			lag.Time().Sub(v.at.Time()), setBy)
 	}
-}
-
-// hasUnknownReplicas tells whether the judge cannot tell what some store has.
-func (v *verdict) hasUnknownReplicas() bool {
-	return slices.ContainsFunc(v.readDisks(), func(d *disk) bool { return d.replicas == nil })
 }
 
 // judgeOffers demands that a suspected lag comes with a T, unless GC has passed it. That T must be
@@ -149,7 +143,7 @@ func (v *verdict) judgeOffers() {
 		if !v.excuses(lagBelowSafePoint, earliest < safePoint) {
 			v.find(noOffer, "in %s", c.Silent.Names)
 		}
-	case offered < earliest && !v.excuses(unreadableStore, v.hasUnknownReplicas()):
+	case offered < earliest:
 		v.find(badOffer, "%d is long before the last writes in %s", offered, c.Silent.Names)
 	case v.knowsSafePoint() && offered < safePoint &&
 		!v.excuses(lagBelowSafePoint, min(v.at, lag) < safePoint):

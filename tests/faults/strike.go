@@ -21,9 +21,9 @@ type site struct {
 	story *strings.Builder // all that has happened, for a person who reads a failure
 
 	mem *vfs.MemFS
-	// readable is the cluster before its files were damaged, and struck is the one that the
-	// operator finds.
-	readable, struck *vfs.MemFS
+	// In sound, all stores open: only old rows have faults. readable is the cluster before its files
+	// were damaged, and struck is the one that the operator finds.
+	sound, readable, struck *vfs.MemFS
 	// landed are the faults that have found something to damage.
 	landed []blow
 	// falsified are the rows of which a fault has changed a record under a good checksum.
@@ -54,6 +54,7 @@ func newSite(t testing.TB, o *outage) *site {
 	if l.hasPD && !l.oldPD {
 		l.updatePD(store{t, s.mem, pdDir})
 	}
+	s.sound = clone(t, s.mem)
 	s.strike(newRecord)
 	s.readable = clone(t, s.mem)
 	s.strike(file)
