@@ -11,7 +11,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
-	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -255,8 +254,25 @@ func (v *verdict) mayLookTorn(t mvcc.TS) bool { return t < v.life.end || v.isUnk
 // not. Without a current PD, it takes GC to be ten minutes behind, as with TiDB; docs/limits.md
 // names that limit. The GC of a life can be closer.
 func (v *verdict) isUnknownGarbage(t mvcc.TS) bool {
-	return (!v.withPD || v.life.oldPD) && t < v.life.safePoint &&
-		t > recoverypoint.Before(v.life.now, recoverypoint.Reach)
+	assumed := before(v.life.now, gcLife)
+	return (!v.withPD || v.life.oldPD) && assumed < t && t < v.life.safePoint &&
+		v.hasCollectedAfter(assumed)
+}
+
+// hasCollectedAfter tells whether GC has taken a version that is newer than t from a given store.
+func (v *verdict) hasCollectedAfter(t mvcc.TS) bool {
+	for n, d := range v.readDisks() {
+		store := v.given[n]
+		for row, versions := range v.life.history {
+			if slices.ContainsFunc(versions, func(x version) bool {
+				return t < x.commit && x.commit <= v.life.stores[store].collectsUpTo &&
+					v.life.isGarbage(row, x) && !slices.Contains(d.salvageable[row], x)
+			}) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // lacksVersion tells whether the repaired cluster lacks a version that a reader may ask for, from

@@ -58,7 +58,8 @@ func (p *person) judgeCheck() {
 		args = append(args, pdDir)
 	}
 	s := p.run(args...)
-	if safePoint := p.life.safePoint; s.status != 0 && s.says("partially committed") &&
+	// If GC looks like a tear, check must ask for the safe point, and must pass with it.
+	if safePoint := p.life.safePoint; s.status == 1 && s.says("unknown-safe-point") &&
 		p.excuses(recentGC, (&verdict{person: p}).isUnknownGarbage(safePoint-1)) {
 		s = p.run(append(args, "--safe-point", safePoint.String())...)
 	}

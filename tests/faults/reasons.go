@@ -45,7 +45,7 @@ var (
 	refusedGarbage = newExcuse("refused-garbage",
 		"a refusal of healthy stores names only versions of T that are garbage")
 	recentGC = newExcuse("recent-gc",
-		"GC looks like a tear: it is less than ten minutes behind, and no current PD tells that")
+		"GC has taken a version of the last ten minutes, and no current PD tells that")
 	tornFixture = newExcuse("torn-fixture",
 		"the fixture had partial transactions before its life")
 	noReplica = newExcuse("no-replica",
