@@ -21,7 +21,7 @@ var (
 	givenUp = newExcuse("given-up",
 		"the operator has passed --winner or --force for the row's region or keys")
 	outvoted = newExcuse("outvoted",
-		"most disks have another record, and the repair names the row as unconfirmed")
+		"most disks have another record, no raft log refutes it, and the repair names the row")
 	namedLoss = newExcuse("named-loss",
 		"the loss statement has the key and the time of the write")
 	warnedOfGC = newExcuse("warned-of-gc",

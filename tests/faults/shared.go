@@ -3,6 +3,7 @@ package faults
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -55,34 +56,51 @@ func lostWithManifest(cf, hurt string) fault {
 }
 
 // followsMajority tells whether the repairs may serve another record in the place of a version that
-// a disk has. Most disks must have that record, and a repair must name the row as unconfirmed. If a
-// copied value is the only fault, the raft logs must not have the version either.
+// a disk has. Most disks must have that record, the raft logs must not refute it, and a repair must
+// name the row as unconfirmed.
 func (v *verdict) followsMajority(row string, want, got version) bool {
 	isUnconfirmed := func(r *plan.LossRange) bool { return r.Cause == replicastate.LossUnconfirmed }
-	if got.commit != want.commit || v.countVotes(row, got) <= len(v.holders(row, want)) ||
-		!slices.ContainsFunc(v.namedRanges(row, want, true), isUnconfirmed) {
-		return false
-	}
-	return v.variant != shared || len(v.landed) > 1 || v.countLogs(row, want) < 2
+	return got.commit == want.commit && v.countVotes(row, got) > len(v.holders(row, want)) &&
+		!v.logsProve(row, want) && slices.ContainsFunc(v.namedRanges(row, want, true), isUnconfirmed)
 }
 
-// countLogs counts the given stores whose raft log of a row's region has a version with its value.
-func (v *verdict) countLogs(row string, x version) (n int) {
+// logsProve tells whether the intact raft logs show that a version is the right one. They must
+// outnumber the logs with a false entry. An entry that is in one log, and that no store has applied
+// from it, may be false itself.
+func (v *verdict) logsProve(row string, x version) bool {
+	var logs, applied, falseLogs int
 	for _, i := range v.given {
-		records := map[slot]string{}
-		s := store{v.t, v.readable, v.life.dirs[i]}
-		s.look(func(o *scan.Store) {
-			r, found := o.RegionFinder().Find([]byte("z" + row))
-			if !found {
-				return
-			}
-			for _, e := range s.entries(o, r.ID) {
-				if e.Index > r.Apply.TruncatedState.Index {
-					addPuts(records, e)
-				}
-			}
-		})
-		n += replicastate.Btoi(slices.Contains(rowsOf(records)[row], x))
+		has := func(test func(blow) bool) bool {
+			return slices.ContainsFunc(v.landed, func(b blow) bool { return b.store == i && test(b) })
+		}
+		switch {
+		case has(func(b blow) bool { return strings.Contains(b.name, "-entry/") }):
+			falseLogs++
+		case !has(func(b blow) bool { return !b.changesRow() }):
+			isLogged, isApplied := store{v.t, v.readable, v.life.dirs[i]}.findInLog(row, x)
+			logs, applied = logs+replicastate.Btoi(isLogged), applied+replicastate.Btoi(isApplied)
+		}
 	}
-	return n
+	return logs > falseLogs && (logs > 1 || applied > 0)
+}
+
+// findInLog looks for a version with its value in the raft log of a row's region.
+func (s store) findInLog(row string, x version) (isLogged, isApplied bool) {
+	all, applied := map[slot]string{}, map[slot]string{}
+	s.look(func(o *scan.Store) {
+		r, found := o.RegionFinder().Find([]byte("z" + row))
+		if !found {
+			return
+		}
+		for _, e := range s.entries(o, r.ID) {
+			if e.Index <= r.Apply.TruncatedState.Index {
+				continue
+			}
+			addPuts(all, e)
+			if e.Index <= r.Apply.AppliedIndex {
+				addPuts(applied, e)
+			}
+		}
+	})
+	return slices.Contains(rowsOf(all)[row], x), slices.Contains(rowsOf(applied)[row], x)
 }
