@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -58,11 +59,7 @@ func (p *person) readRows(r *rand.Rand) ending {
 		states = append(states, s)
 	}
 	if len(p.landed) == 0 && hasAll {
-		// The plain keys include a dropped table, whose rows are unreadable while GC is half done.
-		s := rd.read("dump", "--at", "consistent")
-		if s.status != 0 && !p.excuses(halfDestroyed, p.life.age.halfDestroyed) {
-			p.find(falseAlarm, "dump ends with %d: %.300s", s.status, s.lastError())
-		}
+		rd.dumpHealthy()
 	}
 	switch rd.good {
 	case 0:
@@ -71,6 +68,38 @@ func (p *person) readRows(r *rand.Rand) ending {
 		return readAll
 	}
 	return readPart
+}
+
+// dumpHealthy demands that dump has no doubt about a cluster without a fault. The plain keys include
+// a dropped table. If a client of TiKV cannot read one of its rows, dump may exit with 2, but not
+// for the keys before and after that table.
+func (rd *reader) dumpHealthy() {
+	dump := func(bounds ...string) screen {
+		return rd.read(append([]string{"dump", "--at", "consistent"}, bounds...)...)
+	}
+	screens := []screen{dump()}
+	if screens[0].status == 2 && rd.excuses(halfDestroyed, rd.hasDestroyedValue()) {
+		keys := keyrange.TableSpan(rd.life.dropped)
+		screens = []screen{dump("--to", hexKey(string(keys.Start))),
+			dump("--from", hexKey(string(keys.End)))}
+	}
+	for _, s := range screens {
+		if s.status != 0 {
+			rd.find(falseAlarm, "dump ends with %d: %.300s", s.status, s.lastError())
+		}
+	}
+}
+
+// hasDestroyedValue tells whether a given store has a row of the dropped table without its value.
+func (rd *reader) hasDestroyedValue() bool {
+	for _, d := range (&verdict{person: rd.person}).readDisks() {
+		for row := range d.rows {
+			if rd.life.isDropped(row, rd.life.safePoint) && d.rows.at(row, mvcc.MaxTS).broken {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // nameReadStores returns the arguments for the given stores, and PD. They leave out the stores

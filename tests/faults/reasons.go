@@ -91,7 +91,7 @@ var (
 	illegibleTable = newExcuse("illegible-table",
 		"a table has a false record, so the judge cannot predict its columns or versions")
 	halfDestroyed = newExcuse("half-destroyed",
-		"dump fails on a healthy cluster, because GC has stopped in a dropped table")
+		"dump doubts a dropped table, in which GC has left a row without its value")
 )
 
 // For the way to the start.
