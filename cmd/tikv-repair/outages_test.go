@@ -376,3 +376,18 @@ func TestSeedsOfReaders(t *testing.T) {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
+
+// In these seeds, the program looks wrong to a judge who knows too little. See
+// tests/faults/reasons.go.
+func TestSeedsOfExcuses(t *testing.T) {
+	fixtures.Long(t)
+	for name, seed := range map[string]string{
+		"a flag is left from a T that the operator has given up": "12601451",
+		"the only survivor has an undecodable region record":     "12600840",
+		"GC is one minute behind, and nobody tells that":         "12600726",
+		"no raft log refutes the wrong value of a majority":      "tired:42",
+		"GC has left a row of a dropped table without its value": "reading:12210021/1,2,3,4",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

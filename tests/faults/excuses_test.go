@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -257,4 +258,31 @@ func TestExcuseOfRefusalDueToGC(t *testing.T) {
 	h.expectFlagged(unreadable(row2), true)
 	h.expectFlagged(deletedIn(1), false)
 	h.expectFlagged(deletedIn(2), true)
+}
+
+func TestExcuseOfRecentGC(t *testing.T) {
+	start := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	minute := func(n time.Duration) mvcc.TS {
+		return mvcc.FromTime(start.Add(n*time.Minute), false)
+	}
+	garbage, visible := version{commit: minute(1)}, version{commit: minute(2)}
+	for _, c := range []struct {
+		now, collected   mvcc.TS
+		stored           []version
+		hasPD, isExcused bool
+	}{{minute(5), minute(3), []version{visible}, false, true},
+		{minute(5), minute(3), []version{visible}, true, false},
+		{minute(5), minute(3), []version{visible, garbage}, false, false},
+		{minute(5), minute(3), []version{garbage}, false, false},
+		{minute(5), 0, []version{visible}, false, false},
+		{minute(12), minute(3), []version{visible}, false, false}} {
+		h := newHearing(t)
+		h.life.history, h.life.safePoint = rows{row1: {visible, garbage}}, minute(3)
+		h.life.now, h.life.stores = c.now, []storeLife{{collectsUpTo: c.collected}}
+		h.given, h.withPD = []int{0}, c.hasPD
+		h.addDisk(1, rows{row1: c.stored})
+		if h.isUnknownGarbage(h.life.safePoint-1) != c.isExcused {
+			t.Errorf("misjudged: %+v", c)
+		}
+	}
 }

@@ -70,9 +70,9 @@ func (p *person) readRows(r *rand.Rand) ending {
 	return readPart
 }
 
-// dumpHealthy demands that dump has no doubt about a cluster without a fault. The plain keys include
-// a dropped table. If a client of TiKV cannot read one of its rows, dump may exit with 2, but not
-// for the keys before and after that table.
+// dumpHealthy demands that dump has no doubt about a cluster without a fault. The plain keys
+// include a dropped table. If a client of TiKV cannot read one of its rows, dump may exit with 2,
+// but not for the keys before and after that table.
 func (rd *reader) dumpHealthy() {
 	dump := func(bounds ...string) screen {
 		return rd.read(append([]string{"dump", "--at", "consistent"}, bounds...)...)

@@ -9,7 +9,7 @@ var (
 	seemsDestroyed = newExcuse("seems-destroyed",
 		"a row of a dropped table has left no sign, and no current safe point is known")
 	undecidedWrite = newExcuse("undecided-write",
-		"the life has left a write undecided, so a repair may commit it")
+		"the fixture has left a write undecided, so a repair may commit it")
 	lockStays = newExcuse("lock-stays",
 		"the row still has its lock, which a client commits")
 	forgottenEntry = newExcuse("forgotten-entry",
@@ -89,7 +89,7 @@ var (
 	readAfterDrop = newExcuse("read-after-drop",
 		"the table was dropped before the time of the read")
 	illegibleTable = newExcuse("illegible-table",
-		"a table has a false record, so the judge cannot predict its columns or versions")
+		"a row is false or excused, so the judge cannot predict the output for its table")
 	halfDestroyed = newExcuse("half-destroyed",
 		"dump doubts a dropped table, in which GC has left a row without its value")
 )

@@ -61,7 +61,8 @@ func lostWithManifest(cf, hurt string) fault {
 func (v *verdict) followsMajority(row string, want, got version) bool {
 	isUnconfirmed := func(r *plan.LossRange) bool { return r.Cause == replicastate.LossUnconfirmed }
 	return got.commit == want.commit && v.countVotes(row, got) > len(v.holders(row, want)) &&
-		!v.logsProve(row, want) && slices.ContainsFunc(v.namedRanges(row, want, true), isUnconfirmed)
+		!v.logsProve(row, want) &&
+		slices.ContainsFunc(v.namedRanges(row, want, true), isUnconfirmed)
 }
 
 // logsProve tells whether the intact raft logs show that a version is the right one. They must
@@ -71,7 +72,8 @@ func (v *verdict) logsProve(row string, x version) bool {
 	var logs, applied, falseLogs int
 	for _, i := range v.given {
 		has := func(test func(blow) bool) bool {
-			return slices.ContainsFunc(v.landed, func(b blow) bool { return b.store == i && test(b) })
+			return slices.ContainsFunc(v.landed,
+				func(b blow) bool { return b.store == i && test(b) })
 		}
 		switch {
 		case has(func(b blow) bool { return strings.Contains(b.name, "-entry/") }):

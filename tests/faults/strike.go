@@ -21,8 +21,8 @@ type site struct {
 	story *strings.Builder // all that has happened, for a person who reads a failure
 
 	mem *vfs.MemFS
-	// In sound, all stores open: only old rows have faults. readable is the cluster before its files
-	// were damaged, and struck is the one that the operator finds.
+	// In sound, all stores open: only old rows have faults. readable is the cluster before its
+	// files were damaged, and struck is the one that the operator finds.
 	sound, readable, struck *vfs.MemFS
 	// landed are the faults that have found something to damage.
 	landed []blow
