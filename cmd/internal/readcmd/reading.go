@@ -166,7 +166,7 @@ func (a *App) surveyLags(ctx context.Context, dirs []string,
 func (a *App) openWithLags(ctx context.Context, stores []rpc.Client, o cluster.Options,
 	survey lagSurvey) (*cluster.Cluster, error) {
 	o.Lags, o.Unproven = survey.lags, cmp.Or(survey.unproven, new(plan.Losses))
-	o.Unread = survey.unread
+	o.Unread, o.AvoidDamaged = survey.unread, true
 	c, err := cluster.Open(ctx, stores, o)
 	if err == nil && survey.err != nil && c.Raw.Versioned() && lacksMajority(c) {
 		a.Warn("cannot tell whether single regions lag: %s", errs.Reason(survey.err))

@@ -33,6 +33,8 @@ type Cluster struct {
 	perHost int
 	// avoided are the replicas that Avoiding has ranked down.
 	avoided []report.RegionStore
+	// damaged are the stores for Options.AvoidDamaged.
+	damaged []*Member
 	// readTS is the argument of ForReaderAt; 0: all gaps count.
 	readTS mvcc.TS
 	lags   lagLists
@@ -85,6 +87,8 @@ type Options struct {
 	Applied bool
 	// InTurn asks the stores of a host one after the other.
 	InTurn bool
+	// AvoidDamaged reads a range from a damaged store only if the others cannot prove its rows.
+	AvoidDamaged bool `json:"-"`
 	// Suspects are replicas whose rows differ from those of other replicas. They count as replicas
 	// with gaps.
 	Suspects map[report.RegionStore]Suspect `json:"-"`
@@ -164,6 +168,11 @@ func Open(ctx context.Context, stores []rpc.Client, o Options) (*Cluster, error)
 			return nil, err
 		}
 	}
+	if o.AvoidDamaged && len(stores) > 1 {
+		if _, c.damaged, err = c.askAllFaults(ctx); err != nil {
+			return nil, err
+		}
+	}
 	c.rankReplicas()
 	return c, nil
 }
@@ -174,7 +183,7 @@ func (c *Cluster) Avoiding(replicas []report.RegionStore) *Cluster {
 		return c
 	}
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: replicas, lags: c.lags, unconfirmed: c.unconfirmed}
+		avoided: replicas, damaged: c.damaged, lags: c.lags, unconfirmed: c.unconfirmed}
 	view.rankReplicas()
 	return view
 }
@@ -183,7 +192,7 @@ func (c *Cluster) Avoiding(replicas []report.RegionStore) *Cluster {
 // Otherwise an outdated replica would rank above a current one in which GC is half done.
 func (c *Cluster) ForReaderAt(t mvcc.TS) *Cluster {
 	view := &Cluster{ID: c.ID, Members: c.Members, Raw: c.Raw, perHost: c.perHost,
-		avoided: c.avoided, readTS: t, lags: c.lags, unconfirmed: c.unconfirmed}
+		avoided: c.avoided, damaged: c.damaged, readTS: t, lags: c.lags, unconfirmed: c.unconfirmed}
 	for _, m := range c.Members {
 		if slices.ContainsFunc(m.Replicas, view.ignoresGapsOf) {
 			view.rankReplicas()
@@ -288,7 +297,7 @@ func (c *Cluster) rankReplicas() {
 	}
 	// List the replicas of each range, the best first, and at most one of each store.
 	depth, spans := 1, report.RankSpans(ranks)
-	c.ranges = make([]rankedRange, 0, len(spans))
+	c.regions, c.ranges = regions, make([]rankedRange, 0, len(spans))
 	for _, s := range spans {
 		r := rankedRange{Span: scan.SpanOf(s.Start, s.End)}
 		usable := 0
@@ -300,11 +309,12 @@ func (c *Cluster) rankReplicas() {
 			}
 		}
 		r.replicas = r.holders[:usable:usable] // those of last resort rank last
+		c.preferIntactStore(r)
 		c.ranges, depth = append(c.ranges, r), max(depth, len(r.replicas))
 	}
 	// Layer 0 has the store with the best replica of each range, layer 1 that with the second best,
 	// and so on. Neighbouring ranges on the same store become one part.
-	c.regions, c.layers = regions, make([][]servedRange, depth)
+	c.layers = make([][]servedRange, depth)
 	for layer := range c.layers {
 		var parts []servedRange
 		for _, r := range c.ranges {

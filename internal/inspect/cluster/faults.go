@@ -32,6 +32,8 @@ type Faults struct {
 	UnreadValues int64
 	// Damaged has the rows that the faults with InRows affect.
 	Damaged []Span
+	// InDoubt has the rows that NoRaftLog and the other Files can affect, sorted and disjoint.
+	InDoubt []Span `json:"-"`
 }
 
 // FileFault is damage in the files of a store.
@@ -42,23 +44,102 @@ type FileFault struct {
 	InRows bool
 }
 
-// Faults returns the faults that the stores have met so far, for a read of some spans. Unreadable
-// rows do not count if other stores serve all affected keys of the spans.
-func (c *Cluster) Faults(ctx context.Context, spans ...Span) ([]Faults, error) {
-	served, all := c.chunks(bestLayer, spans...), make([]Faults, len(c.Members))
-	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) error {
-		f, err := askFaults.Of(ctx, m, rpc.Empty{})
-		own, _ := spansOn(m, served)
-		damaged := keyrange.NonEmptyUnion(f.Damaged)
-		isDamaged := func(s Span) bool { return Overlap(damaged, s) }
-		if len(c.Members) > 1 && !slices.ContainsFunc(own, isDamaged) {
-			f.Files = slices.DeleteFunc(f.Files, func(f FileFault) bool { return f.InRows })
-		}
-		f.On = m
-		all[i] = f
+// isOfEntireStore tells whether a fault can affect any row of the store.
+func (f Faults) isOfEntireStore() bool {
+	return f.NoRaftLog || slices.ContainsFunc(f.Files, func(f FileFault) bool { return !f.InRows })
+}
+
+// askAllFaults returns the faults that each member has met so far, and the damaged members: those
+// with a fault of the entire store.
+func (c *Cluster) askAllFaults(ctx context.Context) (all []Faults, damaged []*Member, err error) {
+	all = make([]Faults, len(c.Members))
+	err = c.Each(ctx, func(ctx context.Context, i int, m *Member) (err error) {
+		all[i], err = askFaults.Of(ctx, m, rpc.Empty{})
+		all[i].On = m
 		return err
 	})
+	for _, f := range all {
+		if f.isOfEntireStore() {
+			damaged = append(damaged, f.On)
+		}
+	}
+	return all, damaged, err
+}
+
+// Faults returns the faults that the stores have met so far, for a read of some spans. Unreadable
+// rows do not count if other stores serve all affected keys of the spans.
+func (s *Snapshot) Faults(ctx context.Context, spans ...Span) ([]Faults, error) {
+	all, damaged, err := s.askAllFaults(ctx)
+	served := s.chunks(bestLayer, spans...)
+	for i, m := range s.Members {
+		f := &all[i]
+		own, _ := spansOn(m, served)
+		unreadable := keyrange.NonEmptyUnion(f.Damaged)
+		isUnreadable := func(s Span) bool { return Overlap(unreadable, s) }
+		if len(s.Members) > 1 && !slices.ContainsFunc(own, isUnreadable) {
+			f.Files = slices.DeleteFunc(f.Files, func(f FileFault) bool { return f.InRows })
+		}
+		if f.isOfEntireStore() {
+			f.InDoubt = s.findDependentKeys(m, damaged)
+		}
+	}
 	return all, err
+}
+
+// findDependentKeys returns Faults.InDoubt for m, which is one of the damaged stores.
+func (s *Snapshot) findDependentKeys(m *Member, damaged []*Member) (keys []Span) {
+	for _, r := range s.ranges {
+		if r.mayBeOn(m) && !r.isIndependentOf(damaged) {
+			keys = keyrange.Append(keys, r.Span)
+		}
+	}
+	if keys == nil {
+		return nil
+	}
+	// The commit record of a lock can be at any of these keys.
+	return keyrange.NonEmptyUnion(slices.Concat(keys, s.uncommitted))
+}
+
+// mayBeOn tells whether a store has a replica of the range, or may have lost the records of one.
+func (r rankedRange) mayBeOn(m *Member) bool {
+	if len(r.replicas) == 0 || m.StoreID == 0 {
+		return true
+	}
+	_, isPeer := r.replicas[0].Region.PeerOn(m.StoreID)
+	return isPeer || slices.ContainsFunc(r.holders, func(p storeReplica) bool { return p.on == m })
+}
+
+// isIndependentOf tells whether the range needs none of some stores: it is not read from them, and
+// each quorum has a voter on another given store. These voters then have each committed write.
+func (r rankedRange) isIndependentOf(stores []*Member) bool {
+	others := r.without(stores)
+	return len(others.replicas) > 0 && others.replicas[0] == r.replicas[0] &&
+		!others.lacksMajority()
+}
+
+// without returns the range as it would be if some stores were not given. It has no holders.
+func (r rankedRange) without(stores []*Member) rankedRange {
+	return rankedRange{Span: r.Span, replicas: slices.DeleteFunc(slices.Clone(r.replicas),
+		func(p storeReplica) bool { return slices.Contains(stores, p.on) })}
+}
+
+// preferIntactStore takes a range away from a damaged store, if the other stores can prove its
+// rows. Otherwise the ranking stays, because the damaged store may have the newest rows.
+func (c *Cluster) preferIntactStore(r rankedRange) {
+	if len(r.replicas) == 0 || !slices.Contains(c.damaged, r.replicas[0].on) {
+		return
+	}
+	others := r.without(c.damaged)
+	if len(others.replicas) == 0 || others.lacksMajority() {
+		return
+	}
+	best, next := r.replicas[0], others.replicas[0]
+	if _, isFlawed := c.knownFlaw(others); isFlawed || next.Region.ID != best.Region.ID ||
+		next.Region.Epoch != best.Region.Epoch {
+		return
+	}
+	copy(r.replicas[1:], r.replicas[:slices.Index(r.replicas, next)])
+	r.replicas[0] = next
 }
 
 func (l *Local) findFaults(context.Context, rpc.Empty) (Faults, error) {

@@ -129,14 +129,14 @@ func (f Flaw) isContinuedBy(next Flaw) bool {
 // knownFlaw returns the worst flaw of a range that the descriptions of its replicas show, without a
 // read of rows. It returns false if there is none, or only one of lagFlaws. The caller sets the
 // Span.
-func (s *Snapshot) knownFlaw(r rankedRange) (Flaw, bool) {
+func (c *Cluster) knownFlaw(r rankedRange) (Flaw, bool) {
 	if len(r.replicas) == 0 {
 		return Flaw{Kind: Absent}, true
 	}
 	best := r.replicas[0]
 	f := Flaw{Kind: Gaps, Store: best.on.StoreID}
 	// index is the last log entry that any replica of the region proves; other is that replica.
-	other, index := furthestReplica(best, s.regions[best.Region.ID])
+	other, index := furthestReplica(best, c.regions[best.Region.ID])
 	switch {
 	case best.Region.ID == 0:
 		// The id 0 marks rows that were found without a region record.

@@ -27,6 +27,8 @@ type Snapshot struct {
 	commitsAfter mvcc.TS
 	// undecided has the transactions whose outcome no store knows. At sets it.
 	undecided []Locked
+	// uncommitted covers the locks that reads ignore, because no store shows their commit.
+	uncommitted []Span
 
 	mu sync.Mutex
 	// foundFlaws has the flaws that At and the reads of rows have passed to noteFlaw.
@@ -101,8 +103,13 @@ func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot
 		return nil, err
 	}
 	for _, l := range all {
-		// An unknown outcome matters only if a lock is in a replica from which rows are read.
-		if v, ok := verdicts[l.Txn]; ok && l.Keys > 0 && v.Outcome == txn.OutcomeUnknown {
+		// An outcome matters only if a lock is in a replica from which rows are read.
+		v, ok := verdicts[l.Txn]
+		if l.Keys == 0 || ok && v.Outcome == txn.OutcomeCommitted {
+			continue
+		}
+		s.uncommitted = append(s.uncommitted, l.Span)
+		if ok {
 			s.undecided = append(s.undecided, *l)
 		}
 	}

@@ -72,6 +72,9 @@ type Query struct {
 	Spans []Span
 }
 
+// SettleTime is how long after a commit all of its rows are surely on a replica that keeps up.
+const SettleTime = 10 * time.Second
+
 // Info describes a store.
 type Info struct {
 	// ClusterID and StoreID are 0 if a damaged store does not know them.

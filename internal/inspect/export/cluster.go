@@ -63,6 +63,8 @@ type Cluster struct {
 	mayLackTables bool
 	// omitted has the rows of the tables and partitions that Comparable has left out.
 	omitted []cluster.Span
+	// consulted has the keys beside the schema that have influenced the output without being in it.
+	consulted []cluster.Span
 	// noted has the doubts that reads have found, and isNoted their keys.
 	noted   []Doubt
 	isNoted map[doubtKey]bool
@@ -88,6 +90,7 @@ func (c *Cluster) Since(t mvcc.TS) { c.since = t }
 // Follows is Since for a comparison with an earlier view, whose schema counts too.
 func (c *Cluster) Follows(from *Cluster) {
 	c.since, c.savedSafePoint = from.T, from.savedSafePoint
+	c.consulted = append(c.consulted, from.consulted...)
 	c.unread = slices.Compact(slices.Sorted(slices.Values(slices.Concat(from.unread, c.unread))))
 }
 
@@ -183,6 +186,9 @@ func (c *Cluster) Keyspaces(ctx context.Context) (ids []uint64, err error) {
 func (c *Cluster) findAnyRow(ctx context.Context, s cluster.Span) (found bool, err error) {
 	const limit = 1
 	err = c.Rows(ctx, s, limit, func(*cluster.Row) error { found = true; return nil })
+	if !found {
+		c.consulted = append(c.consulted, s)
+	}
 	return found, err
 }
 

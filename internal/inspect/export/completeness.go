@@ -54,8 +54,15 @@ func (c *Cluster) Judge(ctx context.Context, tables []*Table) (Completeness, err
 		return Completeness{}, err
 	}
 	v.add(ofGC...)
+	shared := c.consulted
+	if tables != nil {
+		shared = slices.Concat(shared, c.schemaSpans())
+	}
 	for _, f := range faults {
-		v.add(c.doubtsOfStore(f)...)
+		for _, d := range append(doubtsOfDamage(f, in, shared), c.doubtsOfReading(f)...) {
+			d.StoreID, d.What = f.On.StoreID, f.On.Dir()+": "+d.What
+			v.add(d)
+		}
 	}
 	v.add(c.doubtsOfRawKeys(in.spans)...)
 	if isKeyRange := tables == nil && (c.Lower != nil || c.Upper != nil); !isKeyRange {
@@ -77,37 +84,54 @@ func (v *Completeness) add(doubts ...Doubt) {
 	}
 }
 
-// settleTime is how long after a commit all of its rows are surely on a replica that keeps up.
-const settleTime = 10 * time.Second
-
-func (c *Cluster) doubtsOfStore(f cluster.Faults) (all []Doubt) {
-	m := f.On
-	add := func(d Doubt) {
-		d.StoreID, d.What = m.StoreID, m.Dir()+": "+d.What
-		all = append(all, d)
+// doubtsOfDamage covers the damaged files of a store, if the output depends on them. in has the
+// rows of the output, and shared the keys on which all of it depends.
+func doubtsOfDamage(f cluster.Faults, in selection, shared []cluster.Span) (all []Doubt) {
+	isInDoubt := func(s cluster.Span) bool { return cluster.Overlap(f.InDoubt, s) }
+	isAffected := slices.ContainsFunc(shared, isInDoubt)
+	var only map[*Table]bool
+	if !isAffected {
+		only = map[*Table]bool{}
+		for i, s := range in.spans {
+			if isInDoubt(s) {
+				only[in.tables[i]], isAffected = true, true
+			}
+		}
 	}
-	check := hint.Say("`check %D`", m.Dir())
+	check := hint.Say("`check %D`", f.On.Dir())
 	for _, file := range f.Files {
-		add(Doubt{Reason: damagedStore, Problem: file.Problem, Next: check,
-			What: "rows may be missing or old, because of " + file.Problem + " in " + file.Where})
+		d := Doubt{Reason: damagedStore, Problem: file.Problem, Next: check,
+			What: "rows may be missing or old, because of " + file.Problem + " in " + file.Where}
+		if file.InRows {
+			all = append(all, d)
+		} else if isAffected {
+			d.only = only
+			all = append(all, d)
+		}
 	}
-	if f.NoRaftLog {
-		add(Doubt{Reason: noRaftLog,
+	if f.NoRaftLog && isAffected {
+		all = append(all, Doubt{Reason: noRaftLog, only: only,
 			What: "the raft log cannot be read: the newest writes may be missing",
 			Next: hint.Say("if the raft directory is not mounted, mount it, or specify it with "+
 				"`--raft-dir`; otherwise: %s", check)})
 	}
+	return all
+}
+
+// doubtsOfReading covers the values that a store could not read, and the time of a running one.
+func (c *Cluster) doubtsOfReading(f cluster.Faults) (all []Doubt) {
+	m := f.On
 	if n := f.UnreadValues; n > 0 {
-		add(Doubt{Reason: unreadableRows, Rows: n, Next: afterUnreadableRows,
+		all = append(all, Doubt{Reason: unreadableRows, Rows: n, Next: afterUnreadableRows,
 			What: humanize.Plural(n, "value", "values") +
 				" could not be read, and counted as empty"})
 	}
 	// AsOf is zero for a stopped store. MaxTS asks for the rows as the stores have them now.
-	if !m.AsOf.IsZero() && c.T != mvcc.MaxTS && m.AsOf.Sub(c.T.Time()) < settleTime {
-		add(Doubt{Reason: tooRecent,
+	if !m.AsOf.IsZero() && c.T != mvcc.MaxTS && m.AsOf.Sub(c.T.Time()) < cluster.SettleTime {
+		all = append(all, Doubt{Reason: tooRecent,
 			What: "rows may be missing: not all replicas had reached " + c.T.RFC3339(),
 			Next: hint.Say("run the command again after %s, or choose an earlier time",
-				c.T.Time().Add(settleTime).Format(time.RFC3339))})
+				c.T.Time().Add(cluster.SettleTime).Format(time.RFC3339))})
 	}
 	return all
 }
@@ -132,7 +156,7 @@ func (c *Cluster) doubtsOfRawKeys(spans []cluster.Span) []Doubt {
 func (v Completeness) Of(t *Table) Completeness {
 	own := Completeness{t: v.t}
 	for _, d := range v.Doubts {
-		if d.table == nil || d.table == t {
+		if d.table == t || d.table == nil && (d.only == nil || d.only[t]) {
 			own.Doubts = append(own.Doubts, d)
 		}
 	}

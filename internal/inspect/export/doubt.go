@@ -77,7 +77,9 @@ type Doubt struct {
 	Next hint.Message `json:"-"`
 
 	table *Table // nil: the doubt concerns all tables, or none
-	flaw  *Flaw
+	// only limits a doubt without a table to these tables; nil: no limit.
+	only map[*Table]bool
+	flaw *Flaw
 	// isOutside marks a flaw in the keys that other applications have beside the tables.
 	isOutside bool
 	// column is the generated column of uncheckedColumn.

@@ -173,6 +173,7 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp SafePoint, err error) {
 		return nil
 	})
 	span := c.span(lower, upper)
+	c.consulted = append(c.consulted, span)
 	sp.Found = err == nil && !c.hasAbsentKeys(span)
 	sp.Certain = sp.Found && len(c.Unresolved().Flaws(span)) == 0 &&
 		!c.mayHaveRewoundSafePoint(cmp.Or(c.since, c.T))

@@ -59,6 +59,7 @@ func (u *Undo) noteSplit(ctx context.Context, writers map[mvcc.TS]bool) error {
 	if u.Selected {
 		spans = keyrange.NonEmptyUnion(c.omitted)
 	}
+	c.consulted = append(c.consulted, spans...)
 	names := map[int64]string{}
 	for _, t := range slices.Concat(u.From.All(), c.All()) {
 		for _, id := range t.Info.RowIDs() {
