@@ -174,9 +174,9 @@ func TestReadOnlyCommandsAdviseNoStopThatCostsAQuorum(t *testing.T) {
 		}
 	}
 	withholdsStop(0, "inspect --space h1:1", "TiKV is running", "The database has")
-	withholdsStop(11, "inspect --limits h1:1", "not known to run on h2:3, h2:4, h3:5")
+	withholdsStop(11, "clean --dry-run h1:1", "not known to run on h2:3, h2:4, h3:5")
 	withholdsStop(11, "mend --dry-run h1:1 --without h2,h3", "not known to run on h2:3, h2:4, h3:5")
-	withholdsStop(11, "inspect --limits --without h2,h3", "the cluster may still serve")
+	withholdsStop(11, "clean --dry-run --without h2,h3", "the cluster may still serve")
 
 	sst := must(many.AddSST(memfs.New(p.far), "/store1", 6, time.Now(), []report.Record{
 		{CF: "default", Key: mvcc.DataKey([]byte("u"), 1), Value: []byte("v")}}))
@@ -185,10 +185,10 @@ func TestReadOnlyCommandsAdviseNoStopThatCostsAQuorum(t *testing.T) {
 
 	p.down = nil
 	p.want(1, "check --checksums h1:2", "stop its TiKV")
-	p.want(11, "inspect --limits h1:1", "tiup cluster stop prod -y -N h1:1")
-	withholdsStop(11, "inspect --limits h1:1 h1:2", "regions of h1:1 would have no quorum")
+	p.want(11, "clean --dry-run h1:1", "tiup cluster stop prod -y -N h1:1")
+	withholdsStop(11, "clean --dry-run h1:1 h1:2", "regions of h1:1 would have no quorum")
 	p.running = []string{"/store0", "/store1", "/store2", "/store3"}
-	withholdsStop(11, "inspect --limits h1:1", "not known to run on h3:5")
+	withholdsStop(11, "clean --dry-run h1:1", "not known to run on h3:5")
 	p.running = []string{"/pd"}
-	withholdsStop(11, "inspect h1:2379", "PD would lose its quorum")
+	withholdsStop(11, "clean --dry-run h1:2379", "PD would lose its quorum")
 }

@@ -15,9 +15,11 @@ type storeDamage struct {
 	reason export.Reason
 }
 
+func flipHeader(b []byte) []byte { b[0] ^= 1; return b }
+
 var storeDamages = map[string]storeDamage{
 	"write-ahead log": {"db/0", flipMiddle, "damaged-store"},
-	"raft log":        {"raft-engine/0", func(b []byte) []byte { b[0] ^= 1; return b }, "damaged-store"},
+	"raft log":        {"raft-engine/0", flipHeader, "damaged-store"},
 	"MANIFEST":        {"db/MANIFEST", flipMiddle, "damaged-store"},
 	"blob file":       {"db/titandb/0", nil, "damaged-store"},
 	"raft directory":  {"", nil, "no-raft-log"},

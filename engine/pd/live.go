@@ -18,6 +18,7 @@ func Live(where string, keys []etcd.KV) (*Evidence, error) {
 		return nil, &errs.Error{Class: errs.ErrUnsupported, Op: "read PD's keys", Path: where,
 			Err: err}
 	}
+	member.decideSafePoint()
 	// Join also returns a comparison of the members, which says nothing for a single one.
 	_, evidence, err := Join([]*MemberState{member})
 	return evidence, err

@@ -65,17 +65,18 @@ func (c *Cluster) findDeadHosts(ctx context.Context, lost deploy.Nodes) (hosts [
 
 // AskPD implements closing.Deployment. It asks no member that is left out: a lost one that has
 // returned has the old state.
-func (c *Cluster) AskPD(ctx context.Context) (pd *pdstate.ClusterState, err error) {
+func (c *Cluster) AskPD(ctx context.Context) (_ *pdstate.ClusterState, err error) {
 	err = errors.New("no member is left")
 	for _, member := range c.Remaining(deploy.PD) {
 		if c.Sight(member).State().IsGone() {
 			continue
 		}
-		if pd, err = deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, member); err == nil {
-			break
+		live, askErr := deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, member)
+		if err = askErr; err == nil {
+			return &live.ClusterState, nil
 		}
 	}
-	return pd, err
+	return nil, err
 }
 
 // FindUnreplaced implements closing.Deployment. A new node may have the id of a lost one, and the

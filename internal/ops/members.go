@@ -18,7 +18,7 @@ import (
 // PD has begun another cluster.
 func (c *Cluster) CompareMembers(pd *pdstate.ClusterState, newPDs deploy.Nodes) pdmembers.Result {
 	f := pdmembers.Facts{Nodes: c.Nodes.Of(deploy.PD), Disks: map[deploy.Node]pdmembers.Disk{},
-		Members: pd.EtcdMembers, Serves: pd == c.livePD,
+		Members: pd.EtcdMembers, Serves: c.livePD != nil && pd == &c.livePD.ClusterState,
 		JoinsByItself: c.Capabilities().JoinsMembers, HasMoved: c.HasMoved}
 	for _, n := range f.Nodes {
 		f.Disks[n] = c.diskOf(n, pd)

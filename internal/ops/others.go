@@ -55,6 +55,5 @@ func (o otherStores) Connect() []rpc.Client {
 }
 
 func (o otherStores) ReadPD(ctx context.Context) pdstate.ClusterState {
-	o.c.findRunningMembers(ctx)
 	return o.c.ReadPDSummary(ctx)
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // This file asks PD: its running leader, or the directories of its members.
@@ -100,13 +99,18 @@ func (c *Cluster) findLostMajority(ctx context.Context) (withoutData deploy.Node
 // needs a member reports them itself.
 func (c *Cluster) ReadPDSummary(ctx context.Context) pdstate.ClusterState {
 	if live := c.askRunningPD(ctx); live.ClusterID != 0 {
-		return *live
+		return live.ClusterState
 	}
+	return c.ReadStoppedPD(ctx).ClusterState
+}
+
+// ReadStoppedPD is readStoppedPD for the remaining members.
+func (c *Cluster) ReadStoppedPD(ctx context.Context) *pd.Evidence {
 	return c.readStoppedPD(ctx, c.Remaining(deploy.PD))
 }
 
 // readStoppedPD returns what the directories of some members know; empty if none can be read.
-func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate.ClusterState {
+func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) *pd.Evidence {
 	var members []*pd.MemberState
 	dirs, _ := c.env.Connect(nodes.Dirs())
 	for _, dir := range dirs {
@@ -114,44 +118,36 @@ func (c *Cluster) readStoppedPD(ctx context.Context, nodes deploy.Nodes) pdstate
 			members = append(members, m)
 		}
 	}
-	if len(members) == 0 {
-		return pdstate.ClusterState{}
+	if len(members) > 0 {
+		if _, evidence, err := pd.Join(members); err == nil {
+			return evidence
+		}
 	}
-	pd, err := describe.JoinPD(members)
-	if err != nil {
-		return pdstate.ClusterState{}
-	}
-	return pd.Evidence.ClusterState
+	return new(pd.Evidence)
 }
 
-// findRunningMembers prepares askRunningPD for a command that has not asked whether PD runs. It
-// does not wait for a host that has been silent.
-func (c *Cluster) findRunningMembers(ctx context.Context) {
-	if c.systemd == nil {
-		return
-	}
-	silent := c.States.In(nodestate.Silent)
-	c.systemd.AskUnits(ctx, c.Remaining(deploy.PD).Where(
-		func(n deploy.Node) bool { return len(silent.Named(n.Host)) == 0 }))
+// AskPDNow returns a new answer of the running PD; nil if there is none. runs tells whether any
+// member runs. GC continues during a command, so an earlier answer is of no use to a reader.
+func (c *Cluster) AskPDNow(ctx context.Context) (answer *pd.Evidence, runs bool) {
 	c.livePD = nil
-}
-
-// AskSafePoint returns the GC safe point of the running PD; 0 if it is unknown. c may be nil.
-func (c *Cluster) AskSafePoint(ctx context.Context) mvcc.TS {
-	if c == nil {
-		return 0
+	if live := c.askRunningPD(ctx); live.ClusterID != 0 {
+		return live, true
 	}
-	c.findRunningMembers(ctx)
-	return c.askRunningPD(ctx).GCSafePoint
+	return nil, len(c.State().Running.Of(deploy.PD)) > 0
 }
 
 // askRunningPD asks PD over the network, and caches the answer for the run. The answer is empty,
 // with ClusterID 0, if no member that runs has a leader.
-func (c *Cluster) askRunningPD(ctx context.Context) *pdstate.ClusterState {
+func (c *Cluster) askRunningPD(ctx context.Context) *pd.Evidence {
 	if c.livePD != nil {
 		return c.livePD
 	}
-	c.livePD = new(pdstate.ClusterState)
+	c.livePD = new(pd.Evidence)
+	if c.systemd != nil { // do not wait for a host that has been silent
+		silent := c.States.In(nodestate.Silent)
+		c.systemd.AskUnits(ctx, c.Remaining(deploy.PD).Where(
+			func(n deploy.Node) bool { return len(silent.Named(n.Host)) == 0 }))
+	}
 	running := c.State().Running.Of(deploy.PD)
 	// After a revival, the deployment still lists the lost members, but PD does not.
 	members := c.Nodes.Of(deploy.PD).Without(c.States.In(nodestate.Lost))
@@ -196,7 +192,7 @@ func (c *Cluster) UseRunningPD(ctx context.Context) (answer *pdstate.ClusterStat
 	running := c.findMembers(ctx, c.ArgNodes.Of(deploy.PD), resume.MemberRunning)
 	c.ArgNodes = c.ArgNodes.Without(running)
 	if len(running) > 0 && c.askRunningPD(ctx).ClusterID != 0 {
-		answer = c.livePD
+		answer = &c.livePD.ClusterState
 	}
 	return answer, len(running) > 0
 }

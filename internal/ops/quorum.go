@@ -39,7 +39,6 @@ func (c *Cluster) SortUnreadStores(ctx context.Context, ids []uint64) (running, 
 		return nil, nil
 	}
 	// TiKV may run on a host that the command cannot reach, so the word of PD comes first.
-	c.findRunningMembers(ctx)
 	if c.askRunningPD(ctx).ClusterID != 0 {
 		running, err := deploy.FindHeartbeats(ctx, c.env.FS, c.Deployment, c.liveMember, ids)
 		if err == nil {
@@ -53,6 +52,18 @@ func (c *Cluster) SortUnreadStores(ctx context.Context, ids []uint64) (running, 
 		return nil, nil
 	}
 	return nil, ids
+}
+
+// RunsEntirely tells whether PD has a leader, and TiKV runs on all remaining stores. c may be nil.
+func (c *Cluster) RunsEntirely(ctx context.Context) bool {
+	if c == nil {
+		return false
+	}
+	stores := c.Remaining(deploy.TiKV)
+	if c.systemd != nil {
+		c.systemd.AskUnits(ctx, stores)
+	}
+	return len(stores.Without(c.State().Running)) == 0 && c.MayServe(ctx)
 }
 
 // adviseStop returns the next step of a command that has met a running server. If the command only
@@ -79,7 +90,6 @@ func (c *Cluster) adviseStop(ctx context.Context) hint.Message {
 func (c *Cluster) findRiskOfStop(ctx context.Context) string {
 	if c.HasAllStores() {
 		c.systemd.AskUnits(ctx, c.Remaining(deploy.TiKV))
-		c.findRunningMembers(ctx)
 		if c.MayServe(ctx) || len(c.State().Running.Of(deploy.TiKV)) > 0 && c.seesNoMember() {
 			return "the cluster may still serve"
 		}

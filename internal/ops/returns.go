@@ -64,11 +64,11 @@ func (c *Cluster) askKeptPD(ctx context.Context) {
 	kept := c.Remaining(deploy.PD).Without(c.facts.Lost())
 	for _, n := range c.findMembers(ctx, kept, resume.MemberRunning) {
 		if live, err := deploy.AskRunningPD(ctx, c.env.FS, c.Deployment, n); err == nil {
-			c.facts.KeptPD = *live
+			c.facts.KeptPD = live.ClusterState
 			return
 		}
 	}
-	c.facts.KeptPD = c.readStoppedPD(ctx, kept)
+	c.facts.KeptPD = c.readStoppedPD(ctx, kept).ClusterState
 }
 
 // ListLivingNodes returns plan.Options.LivingNodes for a new repair.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
@@ -134,7 +134,7 @@ type selection struct {
 	returns        nodestate.Returns
 	hasAskedKeptPD bool
 	// livePD caches the answer of askRunningPD; nil before its first call.
-	livePD *pdstate.ClusterState
+	livePD *pd.Evidence
 	// liveMember has given that answer.
 	liveMember deploy.Node
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
@@ -44,7 +45,11 @@ func (a *App) compareCmd() *cobra.Command {
 		// Open the replicas as they are, without their unapplied entries.
 		how := datadir.OpenMode{Options: cluster.Options{Applied: true}}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
-			if err := a.setSafePoint(&o, c, safePoint, pd); err != nil {
+			found, err := a.findPD(cmd.Context(), storesOf(c, args), pd)
+			if err != nil {
+				return err
+			}
+			if err := setSafePoint(&o, c, safePoint, found.Evidence); err != nil {
 				return err
 			}
 			return a.compare(cmd.Context(), c, o, cmd.Flags().Changed("rows"))
@@ -59,25 +64,17 @@ func (a *App) compareCmd() *cobra.Command {
 }
 
 // setSafePoint sets o.SafePoint, below which GC can explain a difference between replicas. stated
-// is the value of --safe-point, and pd are the directories of --pd. If both have a safe point, the
-// higher one counts. If neither has, o stays unchanged.
+// is the value of --safe-point, and fromPD may be nil. If both have a safe point, the higher one
+// counts. If neither has, o stays unchanged.
 //
-// It also refuses a PD of another cluster, and a store of TiFlash.
-func (a *App) setSafePoint(o *compare.Options, c *cluster.Cluster, stated string,
-	pd []string) error {
-	fromPD, err := a.ReadPD(pd)
-	if err != nil {
-		return err
-	}
-	if fromPD == nil { // there is no --pd
+// It also refuses a store of TiFlash.
+func setSafePoint(o *compare.Options, c *cluster.Cluster, stated string,
+	fromPD *describe.PDEvidence) (err error) {
+	if fromPD == nil {
 		if stated != "" {
 			o.SafePoint, err = ParseSafePoint(stated)
 		}
 		return err
-	}
-	if fromPD.ClusterID != c.ID {
-		return term.Usagef("the stores belong to cluster %d, the PD directory to cluster %d",
-			c.ID, fromPD.ClusterID)
 	}
 	for _, m := range c.Members {
 		err := scan.RefuseIfTiFlash(m.Dir(), m.StoreID, pdstate.TiFlashIDs(fromPD.Stores))

@@ -34,7 +34,7 @@ func (a *App) DeletedRowsCmd() *cobra.Command {
 		}
 		dirs, pdDirs := a.splitReadDirs(args)
 		o.AskPD = func(c *cluster.Cluster) (export.SafePoint, error) {
-			return a.askPDForSafePoint(ctx, c, pdDirs)
+			return a.findSafePoint(ctx, c, dirs, pdDirs)
 		}
 		places, err := a.reachSorted(dirs)
 		if err != nil {

@@ -1,6 +1,7 @@
 package readcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
@@ -21,6 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 func (a *App) inspectCmd() *cobra.Command {
@@ -53,6 +56,8 @@ func (a *App) inspectCmd() *cobra.Command {
 type inspectResult struct {
 	Stores []*describe.Inspection `json:"stores"`
 	PD     []*describe.PD         `json:"pd"`
+	// RunningPD is set if a directory is that of a running member.
+	RunningPD *render.RunningPD `json:"running_pd,omitempty"`
 	failures
 }
 
@@ -64,6 +69,8 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 	out := &inspectResult{Stores: []*describe.Inspection{},
 		failures: failures{Failed: []failedDir{}}}
 	var members []*pd.MemberState
+	var runningMembers []string
+	var inUse error
 	for _, o := range datadir.AskInspect.Try(ctx, a.AtAll(a.TryReach(dirs)), rpc.Empty{}) {
 		in, err := o.Answer, o.Err
 		var m *pd.MemberState
@@ -71,6 +78,8 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 			m, err = describe.AskPDMember(ctx, o.Client)
 		}
 		switch {
+		case o.Err == nil && isServerRunning(err):
+			runningMembers, inUse = append(runningMembers, o.Dir()), err
 		case err != nil:
 			a.recordFailure(&out.failures, o.Dir(), err, len(dirs) > 1)
 		case m != nil:
@@ -83,11 +92,21 @@ func (a *App) inspect(ctx context.Context, dirs []string) error {
 			}
 		}
 	}
+	if runningMembers != nil {
+		var live *pd.Evidence
+		if t := a.Nodes.Cluster; t != nil && containsAll(a.Nodes.PDs, runningMembers) {
+			live, _ = t.AskPDNow(ctx)
+		}
+		if live == nil && len(runningMembers) == len(dirs) { // there is nothing to show
+			return inUse
+		}
+		out.RunningPD = render.NewRunningPD(runningMembers, live)
+	}
 	var err error
 	if out.PD, err = describe.GroupPD(members); err != nil {
 		return err
 	}
-	if err := a.OutputDoc(out, render.InspectDoc(out.Stores, out.PD)); err != nil {
+	if err := a.OutputDoc(out, render.InspectDoc(out.Stores, out.PD, out.RunningPD)); err != nil {
 		return err
 	}
 	if out.firstErr != nil && len(dirs) > 1 {
@@ -110,22 +129,31 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	if err != nil {
 		return err
 	}
-	pdReports, _, err := a.PDReports(pdDirs)
+	// Open each store on its host. The method All of a question calls all stores.
+	stores := a.AtAll(places)
+	defer closeLocal(stores)
+	opened, err := datadir.AskOpenFor.All(ctx, stores, datadir.ForRaftLog, nil)
+	if err != nil {
+		return err
+	}
+	read := readStores{dirs: names, clusterID: opened[0].ClusterID}
+	o := tsbounds.Options{Memory: int64(a.Memory), PerHost: rpc.HereInTurn}
+	for i, s := range opened {
+		if !s.AsOf.IsZero() {
+			settled := mvcc.FromTime(s.AsOf.Add(-cluster.SettleTime), false)
+			o.Settled = min(cmp.Or(o.Settled, settled), settled)
+			read.running = append(read.running, stores[i])
+		}
+	}
+	found, err := a.findPD(ctx, read, pdDirs)
 	if err != nil {
 		return err
 	}
 	var pd *report.PDReport
-	if len(pdReports) > 0 {
-		pd = pdReports[0]
+	if found.Evidence != nil {
+		pd = collect.FromPD(found.Evidence, a.Version)
 	}
-	// Open each store on its host. The method All of a question calls all stores.
-	stores := a.AtAll(places)
-	defer closeLocal(stores)
-	if _, err := datadir.AskOpenFor.All(ctx, stores, datadir.ForLimits, nil); err != nil {
-		return err
-	}
-	limits, err := tsbounds.Find(ctx, stores, pd, tsbounds.Options{Memory: int64(a.Memory),
-		PerHost: rpc.HereInTurn})
+	limits, err := tsbounds.Find(ctx, stores, pd, o)
 	if err != nil {
 		return err
 	}
@@ -182,6 +210,13 @@ func (a *App) printPDSteps(dirs []string) error {
 		return err
 	}
 	s, err := from.ForPD(a.Root.Context())
+	if t := a.Nodes.Cluster; isServerRunning(err) && t.RunsEntirely(a.Root.Context()) {
+		var d term.Doc
+		d.Line("PD and TiKV are running, so no step is needed to start them.")
+		d.Line("For the open steps of a repair: %s", t.Command("status"))
+		none := steps.Restart{Numbers: []restart.PDNumber{}, Steps: []restart.Step{}}
+		return a.OutputDoc(none, &d)
+	}
 	if err != nil {
 		return err
 	}

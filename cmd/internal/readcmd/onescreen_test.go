@@ -136,8 +136,8 @@ func TestInspectOf30Stores(t *testing.T) {
 			Warnings: []string{strings.Repeat("a long warning, ", 9)}})
 	}
 	in.Stores[29].PanicMark = &describe.PanicMarkInfo{PlanID: "reset-1"}
-	has(t, screen(t, render.InspectDoc(in.Stores, in.PD)), 1, `\A30 stores of cluster 7\n\nstore 30, fenced: `)
-	has(t, verbose(render.InspectDoc(in.Stores, in.PD)), 30, `^cluster, store `)
+	has(t, screen(t, render.InspectDoc(in.Stores, in.PD, nil)), 1, `\A30 stores of cluster 7\n\nstore 30, fenced: `)
+	has(t, verbose(render.InspectDoc(in.Stores, in.PD, nil)), 30, `^cluster, store `)
 }
 
 func TestRegionsOf30Stores(t *testing.T) {

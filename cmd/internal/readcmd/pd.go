@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
@@ -26,10 +27,20 @@ func (a *App) ReadPD(dirs []string) (*describe.PDEvidence, error) {
 	if len(dirs) == 0 {
 		return nil, nil
 	}
-	p, err := a.readPD(dirs)
+	members, err := a.readMembers(dirs, func(error) bool { return false })
 	if err != nil {
 		return nil, err
 	}
+	p, err := describe.JoinPD(members)
+	if err != nil {
+		return nil, err
+	}
+	a.warnOfPD(p)
+	return p.Evidence, nil
+}
+
+// warnOfPD warns of the faults of the members.
+func (a *App) warnOfPD(p *describe.PD) {
 	for _, m := range p.Members {
 		for _, w := range m.Warnings {
 			a.Warn("%s: %s", m.Dir, w)
@@ -47,7 +58,6 @@ func (a *App) ReadPD(dirs []string) (*describe.PDEvidence, error) {
 	}
 	a.Log.Info("PD read", "dirs", strings.Join(e.Dirs, ","), "cluster_id", fmt.Sprint(e.ClusterID),
 		"safe_point", e.SafePoint.TS.String())
-	return e, nil
 }
 
 // MinResolvedTS is the name of a timestamp that only PD knows.
@@ -97,9 +107,9 @@ func (a *App) storesAndPD(dirs []string, flag string) (stores, pdDirs []string, 
 	return stores, pdDirs, a.OneStore(stores)
 }
 
-// readPD reads the data directories of PD members, each given as DIR or HOST:DIR, and joins the
-// results. It reads local directories one after the other, and remote ones in parallel.
-func (a *App) readPD(dirs []string) (*describe.PD, error) {
+// readMembers reads the data directories of PD members, each given as DIR or HOST:DIR. It reads
+// local ones in turn, and remote ones in parallel. It leaves out those whose error is skipped.
+func (a *App) readMembers(dirs []string, isSkipped func(error) bool) ([]*pd.MemberState, error) {
 	places, err := a.Reach(dirs)
 	if err != nil {
 		return nil, err
@@ -107,13 +117,16 @@ func (a *App) readPD(dirs []string) (*describe.PD, error) {
 	members := make([]*pd.MemberState, len(dirs))
 	readMember := func(ctx context.Context, i int, pdDir rpc.Client) (err error) {
 		members[i], err = describe.AskPDMember(ctx, pdDir)
+		if isSkipped(err) {
+			members[i], err = nil, nil
+		}
 		return err
 	}
 	pdDirs := a.AtAll(places) // an rpc.Client stands for any data directory, also one of PD
 	if err := rpc.Each(a.Root.Context(), pdDirs, rpc.HereInTurn, readMember); err != nil {
 		return nil, err
 	}
-	return describe.JoinPD(members)
+	return slices.DeleteFunc(members, func(m *pd.MemberState) bool { return m == nil }), nil
 }
 
 // splitPD separates the data directories of stores from those of PD. One that cannot be reached

@@ -5,7 +5,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
@@ -40,8 +39,8 @@ type rowRequest struct {
 	known export.Known
 }
 
-// withRows opens the stores among dirs, compares their replicas, and calls do. Directories of PD
-// add its GC safe point.
+// withRows opens the stores among dirs, compares their replicas, and calls do. PD adds its GC safe
+// point.
 func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	do func(export.Stores) error) error {
 	dirs, pdDirs := a.splitReadDirs(dirs)
@@ -71,7 +70,7 @@ func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 			return err
 		}
 		if r.since != 0 || r.at != mvcc.MaxTS {
-			ofPD, err := a.askPDForSafePoint(ctx, c, pdDirs)
+			ofPD, err := a.findSafePoint(ctx, c, dirs, pdDirs)
 			if err != nil {
 				return err
 			}
@@ -88,31 +87,6 @@ func (a *App) splitReadDirs(dirs []string) (stores, pdDirs []string) {
 		return dirs, nil
 	}
 	return stores, pdDirs
-}
-
-// askPDForSafePoint reads the directories of PD, or else asks the PD of the deployment. The rows
-// stay readable if PD is not.
-func (a *App) askPDForSafePoint(ctx context.Context, c *cluster.Cluster,
-	pdDirs []string) (none export.SafePoint, _ error) {
-	if len(pdDirs) == 0 {
-		if t := a.Nodes.Cluster; t != nil {
-			return export.SafePointOfPD(t.ReadPDSummary(ctx), c), nil
-		}
-		return none, nil
-	}
-	pd, err := a.readPD(pdDirs)
-	switch {
-	case errs.Unreadable(err):
-		a.Warn("the GC safe point of PD is not used: %v", err)
-		return none, nil
-	case err != nil:
-		return none, err
-	case pd.Evidence.ClusterID != c.ID && c.ID != 0:
-		return none, term.Usagef(
-			"the stores belong to cluster %d, the PD directory to cluster %d",
-			c.ID, pd.Evidence.ClusterID)
-	}
-	return export.SafePointOfPD(pd.Evidence.ClusterState, c), nil
 }
 
 // reportVerdict warns of each doubt, and returns an error if there is any.

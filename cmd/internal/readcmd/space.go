@@ -22,14 +22,13 @@ func (a *App) printSpace(dirs []string) error {
 		return err
 	}
 	var safePoint mvcc.TS
-	pdReport, err := a.ReadPD(pdDirs)
+	found, err := a.findPD(a.Root.Context(), readStores{dirs: stores}, pdDirs)
 	if err != nil {
 		return err
 	}
+	pdReport := found.Evidence
 	if pdReport != nil && pdReport.SafePointKnown {
 		safePoint = pdReport.SafePoint.TS
-	} else if pdReport == nil {
-		safePoint = a.Nodes.Cluster.AskSafePoint(a.Root.Context())
 	}
 	reports, err := datadir.AskSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint,
 		nil)
@@ -80,8 +79,8 @@ func (a *App) printSpace(dirs []string) error {
 	return a.OutputDoc(diskusage.Reports(reports), &d)
 }
 
-// addEstimates says how much of a store's data TiKV frees by itself. hasPD tells that the
-// directories of PD were read.
+// addEstimates says how much of a store's data TiKV frees by itself. hasPD tells that PD was
+// read.
 func addEstimates(d *term.Doc, r *diskusage.Report, hasPD bool) {
 	c := r.Compaction
 	if c == nil {
@@ -99,8 +98,8 @@ func addEstimates(d *term.Doc, r *diskusage.Report, hasPD bool) {
 			"-c write, and then -c default.")
 	}
 	switch {
-	case hasPD:
-	case c.SafePoint != 0: // a running PD has told it
+	case hasPD && !r.Running:
+	case c.SafePoint != 0:
 		d.Line("Estimate: old versions after the GC safe point, %s, take about %s.",
 			c.SafePoint.RFC3339(), humanize.Bytes(uint64(c.Kept)))
 	case r.Running:

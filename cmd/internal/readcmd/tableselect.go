@@ -93,7 +93,7 @@ func (a *App) selectTables(cmd *cobra.Command, stores export.Stores,
 // are in another keyspace.
 func (q tableQuery) explainEmptySchema(ctx context.Context, c *export.Cluster,
 	unread []string) error {
-	if safePoint := c.SafePointOfTiDB(); safePoint > q.readTS {
+	if safePoint := c.KnownSafePoint(); safePoint > q.readTS {
 		return &errs.Error{Class: errs.ErrUsage, Op: "read the schema",
 			Reason: "garbage collection has deleted the schema of this time",
 			Advice: hint.Say("choose a time from the GC safe point on: %s = %s",

@@ -21,10 +21,10 @@ const (
 
 // InspectDoc is the output of inspect. It has all details of a single store, or of PD alone. For
 // several stores, or a store with PD, it has an overview, which --verbose replaces by the details.
-func InspectDoc(stores []*describe.Inspection, pds []*describe.PD) *term.Doc {
+func InspectDoc(stores []*describe.Inspection, pds []*describe.PD, running *RunningPD) *term.Doc {
 	d := new(term.Doc)
 	full := d
-	hasStoreAndPD := len(stores) > 0 && len(pds) > 0
+	hasStoreAndPD := len(stores) > 0 && (len(pds) > 0 || running != nil)
 	if len(stores) > 1 || hasStoreAndPD {
 		addOverview(d.Brief(), stores, pds)
 		full = d.Verbose()
@@ -38,6 +38,10 @@ func InspectDoc(stores []*describe.Inspection, pds []*describe.PD) *term.Doc {
 			full.Gap()
 			full.Fit(func(d *term.Doc, room int) { addPDFields(d, facts, room) })
 		}
+	}
+	if running != nil {
+		d.Gap()
+		running.addTo(d, len(stores) > 0)
 	}
 	return d
 }

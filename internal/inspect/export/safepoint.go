@@ -12,7 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -31,22 +31,26 @@ type SafePoint struct {
 	Found bool
 	// Certain: that source is up to date, so GC has not gone beyond TS.
 	Certain bool
+	// PDIsSilent: the cluster runs, and its PD has not answered. Any client of PD can raise the
+	// safe point, so the records and the settings of TiDB then prove nothing.
+	PDIsSilent bool
 }
 
 // And joins the knowledge of two sources.
 func (s SafePoint) And(o SafePoint) SafePoint {
-	return SafePoint{max(s.TS, o.TS), s.Found || o.Found, s.Certain || o.Certain}
+	return SafePoint{max(s.TS, o.TS), s.Found || o.Found, s.Certain || o.Certain,
+		s.PDIsSilent || o.PDIsSilent}
 }
 
-// SafePointOfPD returns what PD knows of GC on some stores. A directory of PD can be older than the
-// stores. Then they have commits after its last timestamp.
-func SafePointOfPD(pd pdstate.ClusterState, stores *cluster.Cluster) SafePoint {
-	if pd.ClusterID == 0 || pd.ClusterID != stores.ID {
-		return SafePoint{}
+// SafePointOfPD returns what PD knows of GC on some stores. e may be nil. A directory of PD can be
+// older than the stores. Then they have commits after its last timestamp.
+func SafePointOfPD(e *pd.Evidence, isSilent bool, stores *cluster.Cluster) SafePoint {
+	if e == nil || e.ClusterID != stores.ID {
+		return SafePoint{PDIsSilent: isSilent}
 	}
 	newest, _ := stores.Newest()
-	isCurrent := pd.GCSafePointKnown && pd.Window.Value >= newest
-	return SafePoint{TS: pd.GCSafePoint, Found: isCurrent, Certain: isCurrent}
+	isCurrent := e.SafePointKnown && e.TSOFloor >= newest
+	return SafePoint{TS: e.SafePoint.TS, Found: isCurrent, Certain: isCurrent, PDIsSilent: isSilent}
 }
 
 // SafePoint returns what all sources know. Its first call reads mysql.tidb, and sets c.collations.
@@ -61,8 +65,11 @@ func (c *Cluster) SafePoint(ctx context.Context) (SafePoint, error) {
 	return c.known.SafePoint.And(*c.savedSafePoint), nil
 }
 
-// SafePointOfTiDB returns the safe point that Tables has found in mysql.tidb; 0: none.
-func (c *Cluster) SafePointOfTiDB() mvcc.TS { return cmp.Or(c.savedSafePoint, new(SafePoint)).TS }
+// KnownSafePoint returns the safe point of PD, or that which Tables has found in mysql.tidb,
+// whichever is higher; 0: none.
+func (c *Cluster) KnownSafePoint() mvcc.TS {
+	return max(c.known.SafePoint.TS, cmp.Or(c.savedSafePoint, new(SafePoint)).TS)
+}
 
 // doubtsOfGC covers the earliest time of the read, in some spans.
 func (c *Cluster) doubtsOfGC(ctx context.Context, spans []cluster.Span) (all []Doubt, _ error) {
@@ -82,16 +89,20 @@ func (c *Cluster) doubtsOfGC(ctx context.Context, spans []cluster.Span) (all []D
 				"before it may be missing", sp.TS, sp.TS.RFC3339()),
 			Next: hint.Say("choose a time from the GC safe point on: %s", sp.TS)}}, nil
 	}
-	if sp.Certain || c.IsTooRecentForGC(t) {
+	if sp.Certain || !sp.PDIsSilent && c.IsTooRecentForGC(t) {
 		return nil, nil
 	}
 	traced, err := c.FindGCTraces(ctx, t, spans...)
+	why, next := "no directory has the current GC safe point",
+		"also pass the data directory of the stopped PD, or choose a later time"
+	if sp.PDIsSilent {
+		why, next = "the running cluster's PD has not told the GC safe point",
+			"run the command again when PD answers"
+	}
 	for _, m := range traced {
 		all = append(all, Doubt{Reason: unknownSafePoint, StoreID: m.StoreID,
-			What: fmt.Sprintf("%s: GC may have deleted rows of %s, and no directory has the "+
-				"current GC safe point", m.Dir(), t.RFC3339()),
-			Next: hint.Words("also pass the data directory of the stopped PD, or choose a " +
-				"later time")})
+			What: fmt.Sprintf("%s: GC may have deleted rows of %s, and %s", m.Dir(), t.RFC3339(),
+				why), Next: hint.Words(next)})
 	}
 	return all, err
 }
@@ -175,7 +186,8 @@ func (c *Cluster) readSafePoint(ctx context.Context) (sp SafePoint, err error) {
 	span := c.span(lower, upper)
 	c.consulted = append(c.consulted, span)
 	sp.Found = err == nil && !c.hasAbsentKeys(span)
-	sp.Certain = sp.Found && len(c.Unresolved().Flaws(span)) == 0 &&
+	sp.Certain = sp.Found && !c.known.SafePoint.PDIsSilent &&
+		len(c.Unresolved().Flaws(span)) == 0 &&
 		!c.mayHaveRewoundSafePoint(cmp.Or(c.since, c.T))
 	return sp, err
 }

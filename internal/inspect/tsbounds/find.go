@@ -32,6 +32,9 @@ type Options struct {
 	Memory int64
 	// PerHost is how many stores of one host may work at the same time.
 	PerHost int
+	// Settled is for running stores, which are read at different moments: all of them have the
+	// writes up to this time. It is 0 if all are stopped.
+	Settled mvcc.TS
 }
 
 // Find finds the timestamps to which the stores of one cluster can return. The host of each source
@@ -48,7 +51,7 @@ func Find(ctx context.Context, sources []rpc.Client, pd *report.PDReport,
 		return nil, err
 	}
 	cut := trimLocksToLowestCut(surveys)
-	input := Input{PD: pd, NoLogs: o.NoLogs}
+	input := Input{PD: pd, NoLogs: o.NoLogs, Settled: o.Settled}
 	for i, s := range surveys {
 		input.Stores = append(input.Stores, q.addStore(i, s))
 		input.LogFloor = max(input.LogFloor, s.LogFloor)

@@ -164,6 +164,7 @@ type Input struct {
 	PD       *report.PDReport // nil: not given
 	LogFloor mvcc.TS
 	NoLogs   bool
+	Settled  mvcc.TS // see Options
 }
 
 // combine combines the evidence of the stores of one cluster. Its errors come from a View.
@@ -259,6 +260,10 @@ func (l *Limits) findDifferences(stores []Store) error {
 func (l *Limits) addConclusions(in Input) {
 	say := func(format string, args ...any) {
 		l.Words = append(l.Words, fmt.Sprintf(format, args...))
+	}
+	if in.Settled != 0 {
+		say("TiKV runs, so replicas differ and transactions are open; commits after %s were not "+
+			"checked for missing keys", in.Settled.RFC3339())
 	}
 	if n := l.ByState[TxnTorn]; n > 0 {
 		say("T at or above %s (%s) is proven to be inconsistent: %s committed in one region and "+

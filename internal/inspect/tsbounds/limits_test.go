@@ -264,6 +264,18 @@ func keysText(ks []TxnKeyAt) string {
 	return strings.Join(parts, ", ")
 }
 
+// A running store may have been read just before it got the other key of a new commit.
+func TestRecentCommitOfRunningStoresIsNotTorn(t *testing.T) {
+	c := &replica{applied: both, commits: map[string]mvcc.TS{"p": 12},
+		logged: []LoggedLock{logs("p", put(true, "Q"), true)}}
+	for settled, want := range map[mvcc.TS]mvcc.TS{11: 0, 12: 12} {
+		l, err := combine(Input{Stores: []Store{c.given()}, Settled: settled})
+		if err != nil || l.TornAt != want {
+			t.Errorf("settled at %d: %+v, %v", settled, l, err)
+		}
+	}
+}
+
 // The worst comes first, and states are told by their number.
 func TestLimitsOrder(t *testing.T) {
 	var logged []LoggedLock

@@ -398,8 +398,10 @@ func examineTxn(in Input, e *limitsEvidence, j *txn.Judge, k mvcc.TxnKey,
 		}
 		t.CommitTS = cmp.Or(t.CommitTS, v.CommitTS)
 	}
-	// A commit with lost keys is torn, unless GC may have deleted their records.
-	if t.CommitTS != 0 && lost > 0 && !mayBeCollected(in.PD, t.CommitTS) {
+	// A commit with lost keys is torn, unless GC may have deleted their records, or a running store
+	// may have been read before it got them.
+	isSettled := in.Settled == 0 || t.CommitTS <= in.Settled
+	if t.CommitTS != 0 && lost > 0 && isSettled && !mayBeCollected(in.PD, t.CommitTS) {
 		t.State, t.CommitTime = TxnTorn, t.CommitTS.RFC3339()
 		t.Reason = "committed, and " + humanize.Plural(lost, "key", "keys") +
 			" that it had prewritten have neither a record nor a lock"

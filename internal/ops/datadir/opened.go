@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -28,13 +29,12 @@ import (
 // questions then read it.
 
 // Purpose selects the options with which AskOpenFor opens a store. With each of them, readers
-// continue after damage.
+// continue after damage, and TiKV may be running.
 type Purpose int
 
 const (
-	ForLimits  Purpose = iota // a stopped store, with its raft logs
-	ForRaftLog                // the same, but TiKV may be running
-	ForRecords                // TiKV may be running, and the raft logs are not opened
+	ForRaftLog Purpose = iota // with its raft logs
+	ForRecords                // without them
 )
 
 // openedStore is the state that AskOpenFor leaves for the later questions.
@@ -44,26 +44,30 @@ type openedStore struct {
 	names *explain.Store
 }
 
+// Opened describes a store that AskOpenFor has opened.
+type Opened struct {
+	ClusterID uint64
+	// AsOf is when a running store was read; zero for a stopped store.
+	AsOf time.Time
+}
+
 // AskOpenFor opens a store. It is a question of its own, so that its warnings come before the
 // output of the next question.
-var AskOpenFor = rpc.New("open", func(j job, _ context.Context, p Purpose) (rpc.Empty, error) {
-	o := j.readOptions().PastDamage()
-	switch p {
-	case ForRaftLog:
-		o = j.tolerantOptions()
-	case ForRecords:
+var AskOpenFor = rpc.New("open", func(j job, _ context.Context, p Purpose) (Opened, error) {
+	o := j.tolerantOptions()
+	if p == ForRecords {
 		o = j.optionsWithoutRaft()
 	}
 	s, err := j.openStore(j.Dir, o)
 	if err != nil {
-		return rpc.Empty{}, err
+		return Opened{}, err
 	}
 	// j.local holds the state of this directory between questions. Attach the store for the
 	// questions of this package and of tsbounds, and close it together with j.local.
 	j.local.Defer(func() error { j.closeStore(s); return nil })
 	j.local.Attach(openedStore{j, s, explain.Attach(j.local, s)})
 	tsbounds.Attach(j.local, s)
-	return rpc.Empty{}, nil
+	return Opened{s.Ident.ClusterID, s.AsOf}, nil
 })
 
 // AskOpenReport streams the report of a store that is already open.

@@ -9,19 +9,20 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// pdPatience is how long a running member may take to answer. Without a majority, it never does.
-const pdPatience = 10 * time.Second
+// PDPatience is how long a running member may take to answer. Without a majority, it never does.
+const PDPatience = 10 * time.Second
 
 // AskRunningPD returns what a running member of PD knows of its cluster.
 func AskRunningPD(ctx context.Context, fs fsys.FS, d Deployment,
-	member Node) (*pdstate.ClusterState, error) {
-	return askWithin(ctx, pdPatience, fs, d, member, (*pdclient.Client).State)
+	member Node) (*pd.Evidence, error) {
+	return askWithin(ctx, PDPatience, fs, d, member, (*pdclient.Client).Evidence)
 }
 
 // askWithin asks a member one question, and limits the wait for its answer.
@@ -71,13 +72,13 @@ func AskRegions(ctx context.Context, fs fsys.FS, d Deployment, member Node) (all
 
 // HasLeader is a quick test before AskRunningPD, for a member that probably has no majority.
 func HasLeader(ctx context.Context, fs fsys.FS, d Deployment, member Node) bool {
-	hasLeader, _ := askWithin(ctx, pdPatience/2, fs, d, member, (*pdclient.Client).Ready)
+	hasLeader, _ := askWithin(ctx, PDPatience/2, fs, d, member, (*pdclient.Client).Ready)
 	return hasLeader
 }
 
 // HasTiDB tells whether a TiDB has a lease in PD.
 func HasTiDB(ctx context.Context, fs fsys.FS, d Deployment, member Node) bool {
-	clients, _ := askWithin(ctx, pdPatience, fs, d, member, (*pdclient.Client).Registered)
+	clients, _ := askWithin(ctx, PDPatience, fs, d, member, (*pdclient.Client).Registered)
 	return slices.ContainsFunc(clients,
 		func(c pdclient.Registered) bool { return c.Program == "TiDB" })
 }

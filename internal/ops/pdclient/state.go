@@ -115,19 +115,31 @@ func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 // its etcd, read through etcd's JSON gateway: PD's own API does not tell the next id. This is the
 // description that a stopped PD's directory gives, in all releases.
 func (c *Client) State(ctx context.Context) (*pdstate.ClusterState, error) {
+	return stateOf(c.Evidence(ctx))
+}
+
+// Evidence is State with the timestamps and the replication state of PD.
+func (c *Client) Evidence(ctx context.Context) (*pd.Evidence, error) {
 	// Descriptors of regions can be many, and are not needed.
 	return c.readState(ctx, []keyRange{{"/", "/raft/r/"}, {"/raft/r0", "0"}})
+}
+
+func stateOf(e *pd.Evidence, err error) (*pdstate.ClusterState, error) {
+	if err != nil {
+		return nil, err
+	}
+	return &e.ClusterState, nil
 }
 
 // Settings is State with only the configuration, the markers, the resource groups and the feeds.
 // It takes the same time for any number of placement rules.
 func (c *Client) Settings(ctx context.Context) (*pdstate.ClusterState, error) {
-	return c.readState(ctx, []keyRange{below("/cluster/markers")})
+	return stateOf(c.readState(ctx, []keyRange{below("/cluster/markers")}))
 }
 
 // readState builds the state from ranges of etcd's keys, PD's configuration and its members. The
 // ranges are relative to /pd/<cluster id>.
-func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.ClusterState, error) {
+func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pd.Evidence, error) {
 	id, err := c.ClusterID(ctx)
 	if err != nil {
 		return nil, err
@@ -137,7 +149,7 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Clu
 		ranges[i] = keyRange{root + r.start, root + r.end}
 	}
 	ranges = append(ranges, keyRange{start: root + "/raft"}, keyRange{start: "/pd/cluster_id"},
-		below("resource_group/settings"))
+		below("resource_group/settings"), below("/tidb/store/gcworker"))
 	keys, err := c.readKeys(ctx, append(ranges, listFeedRanges()...)...)
 	if err != nil {
 		return nil, err
@@ -169,7 +181,7 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pdstate.Clu
 			return nil, err
 		}
 	}
-	return &e.ClusterState, nil
+	return e, nil
 }
 
 // readLeaderConfig returns the configuration, with the leader's value of each section that pd.Live
