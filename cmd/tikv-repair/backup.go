@@ -77,7 +77,7 @@ func (a *app) runUndo(ctx context.Context, stores []term.Store, options undo.Opt
 	}
 	last.Resuming = !last.Mixed() && a.deployed.HasUnfinishedResume()
 	d, next := render.UndoEnd(results), a.NextAfter(ctx, last)
-	addState(d, last.State, next)
+	addState(d, last.State, next, openSteps{})
 	return a.outputBackups(backups, dirs, next, d)
 }
 

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
@@ -31,39 +32,67 @@ func (a *app) closingSubject(repair undo.State, dirs []string) (s closing.Subjec
 	return s, d, nodes
 }
 
+// notesOf returns the notes of a cluster whose directories have answered with dirs.
+func (a *app) notesOf(dirs []*undo.DirStatus) closing.Notes {
+	notes := a.ClosingNotes()
+	for _, d := range dirs {
+		for _, r := range d.Repairs {
+			if !d.PD && !r.Discarded && r.State == string(journal.Done) {
+				notes.Undiscarded = append(notes.Undiscarded, r.RepairID)
+			}
+		}
+	}
+	return notes
+}
+
 // noteClosing saves the steps that resume leaves, for status.
 func (a *app) noteClosing(o resume.Options, res *resume.Result) {
 	subject, _, nodes := a.closingSubject(o.Cluster, slices.Concat(o.Dirs, o.Results))
-	note := closing.Note{ClusterID: res.ClusterID, Subject: subject, Steps: res.Left,
+	steps := slices.Clone(res.Left)
+	restore := slices.Clone(res.Changed.Restore)
+	for _, s := range steps {
+		restore = slices.DeleteFunc(restore,
+			func(command string) bool { return slices.Contains(s.Commands, command) })
+	}
+	if len(restore) > 0 {
+		steps = append(steps, restart.Step{Commands: restore,
+			What: "Restore the settings of PD that differ from before the repair"})
+	}
+	a.SpellSteps(steps) // the note keeps only the text of a command
+	note := closing.Note{ClusterID: res.ClusterID, Subject: subject, Steps: steps,
 		URL: res.URL, CACert: o.CACert, Cert: o.Cert, Key: o.Key}
-	if err := a.ClosingNotes().Save(note, nodes); err != nil {
+	dirs := a.Survey(a.Root.Context(), a.TryReach(slices.Concat(o.Dirs, o.ResultDirs)), undo.Brief)
+	if err := a.notesOf(dirs).Save(note, nodes); err != nil {
 		a.Warn("%v. Keep the steps below: status will not know them", err)
 	}
 }
 
-// findOpenSteps returns the closing steps that the cluster of some directories still needs. They
-// wait while another repair is under way.
+// findOpenSteps returns the closing steps that the cluster of the directories args still needs.
+// They wait while another repair is under way.
 func (a *app) findOpenSteps(ctx context.Context, s undo.State, place relocation.Status,
-	dirs []string) []restart.Step {
+	args []string, dirs []*undo.DirStatus) (all closing.Open) {
 	if s.Mixed() || s.Resuming {
-		return nil
+		return all
 	}
-	var open []restart.Step
-	notes := a.ClosingNotes()
-	subject, deployment, nodes := a.closingSubject(s, dirs)
+	notes := a.notesOf(dirs)
+	subject, deployment, nodes := a.closingSubject(s, args)
 	if place.HasMoved() { // a copy has the repairs of its original
 		subject.RepairID = ""
 	}
-	for _, note := range notes.Find(subject) {
+	found := notes.Find(subject)
+	if len(found) == 0 && deployment != nil && s.Phase == undo.InService && !s.Stopped {
+		found = []closing.Note{{}} // PD can tell of missing replicas all the same
+	}
+	for _, note := range found {
 		if s.Phase == undo.Done && s.RepairID != note.RepairID {
 			continue
 		}
-		steps, err := notes.FindOpen(ctx, note, deployment, nodes)
+		open, err := notes.FindOpen(ctx, note, deployment, nodes)
 		if err != nil {
 			a.Warn("the steps that resume has left in %s may still be open. Cannot ask PD: %s",
 				note.File, errs.Reason(err))
 		}
-		open = append(open, steps...)
+		all = closing.Open{Steps: append(all.Steps, open.Steps...), Replicas: open.Replicas}
 	}
-	return a.spellClosing(open)
+	return all
 }

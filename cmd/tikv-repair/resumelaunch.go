@@ -184,8 +184,9 @@ func (l *launch) showPreview(steps []restart.Step) {
 func (l *launch) finish(ctx context.Context, res *resume.Result) {
 	t := l.deployed
 	if restart.Has(res.Steps, restart.KindCounters) && len(l.tidb) > 0 {
-		res.Left = slices.Insert(res.Left, 0, t.StartByHand(
-			"Block application traffic to TiDB, and start it", t.Start(l.tidb)))
+		step := t.StartByHand("Block application traffic to TiDB, and start it", t.Start(l.tidb))
+		step.Kind = restart.KindStartClients
+		res.Left = slices.Insert(res.Left, 0, step)
 	}
 	// TiKV serves by now, so a failed change does not end resume at once. The operator gets its
 	// commands as a step, and the run fails at its end.
@@ -224,6 +225,7 @@ func (a *app) reportSQLOutage(ctx context.Context, res *resume.Result) {
 		others := slices.DeleteFunc(res.Left, func(s restart.Step) bool {
 			return step.Commands != nil && slices.Equal(s.Commands, step.Commands)
 		})
+		step.Kind = restart.KindStartClients
 		res.NoSQL, res.Left = true, slices.Insert(others, 0, step)
 		a.FailWith(&errs.Error{Class: errs.ErrPartial, Op: "resume", Reason: "no TiDB runs",
 			Advice: hint.Words("TiKV is serving: do the remaining manual steps")})

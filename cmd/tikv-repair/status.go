@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -91,9 +92,9 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 	}
 	if len(failures) < len(args) {
-		open := append(startSQL, a.findOpenSteps(ctx, state, place, args)...)
-		a.noteSteps(open)
-		d := warnOfMove(place, statusDoc(dirs, state, next, open...))
+		a.noteSteps(startSQL)
+		open := a.describeOpen(startSQL, a.findOpenSteps(ctx, state, place, args, dirs))
+		d := warnOfMove(place, statusDoc(dirs, state, next, open))
 		if err := a.OutputDoc(all, d); err != nil {
 			return err
 		}
@@ -125,7 +126,7 @@ const (
 )
 
 func statusDoc(all []*undo.DirStatus, state undo.State, next recommend.NextAction,
-	open ...restart.Step) *term.Doc {
+	open openSteps) *term.Doc {
 	d := new(term.Doc)
 	var lines []string
 	if state.Rejected != "" {
@@ -156,13 +157,17 @@ func statusDoc(all []*undo.DirStatus, state undo.State, next recommend.NextActio
 		}
 	}
 	addLoss(d, all, state)
+	// The open steps have the follow-ups, too. A mixed repair must first be finished, or undone.
+	if state.LossSummary != nil && !state.Mixed() && len(open.unseen) == 0 {
+		render.AddFollowUps(d, state.LossSummary, listStores(all))
+	}
 	addUnsavedRows(d, all, state)
-	addState(d, state, next, open...)
+	addState(d, state, next, open)
 	return d
 }
 
-// addLoss adds the loss summary of the repairs that are in place, and their follow-ups. If there is
-// none, it adds the losses of the last closed repairs.
+// addLoss adds the loss summary of the repairs that are in place. If there is none, it adds the
+// losses of the last closed repairs.
 func addLoss(d *term.Doc, all []*undo.DirStatus, state undo.State) {
 	if state.LossSummary == nil {
 		closed := undo.ListClosed(all)
@@ -173,9 +178,6 @@ func addLoss(d *term.Doc, all []*undo.DirStatus, state undo.State) {
 		return
 	}
 	render.AddLoss(d, render.LossHeading, state.LossSummary)
-	if !state.Mixed() { // otherwise the repair must first be finished, or undone
-		render.AddFollowUps(d, state.LossSummary, listStores(all))
-	}
 }
 
 // addUnsavedRows prints the command deleted-rows, if only the undo files have the rows of a rewind.
@@ -202,19 +204,55 @@ func listStores(dirs []*undo.DirStatus) (stores []string) {
 	return stores
 }
 
+// openSteps are the steps that status prints.
+type openSteps struct {
+	closing.Open
+	// unseen are the numbers of those steps that may be done already.
+	unseen []int
+}
+
+// describeOpen puts the start of TiDB before the closing steps, and makes these ready to paste.
+func (a *app) describeOpen(startSQL []restart.Step, found closing.Open) openSteps {
+	open := openSteps{Open: found}
+	open.Steps = append(startSQL, a.spellClosing(found.Steps)...)
+	for i, s := range open.Steps {
+		// The steps that spellClosing adds have a Run. The notes keep only Commands.
+		if i >= len(startSQL) && s.Run == nil && closing.IsUnseen(s) {
+			open.unseen = append(open.unseen, i+1)
+		}
+	}
+	return open
+}
+
 // addState ends a result with the open closing steps, the next command, and the state.
-func addState(d *term.Doc, s undo.State, next recommend.NextAction, open ...restart.Step) {
+func addState(d *term.Doc, s undo.State, next recommend.NextAction, open openSteps) {
 	title := "Next"
-	if len(open) > 0 {
+	if open.Replicas != "" {
+		d.Gap()
+		d.Line("%s", open.Replicas)
+	}
+	if len(open.Steps) > 0 {
 		d.Gap()
 		d.Title("Still open:")
-		d.Append(render.RestartDoc(open))
+		d.Append(render.RestartDoc(open.Steps))
 		title = "After that"
+	}
+	if n := len(open.unseen); n > 0 {
+		d.Gap()
+		d.Line("status cannot see whether you have done %s %s. It lists %s until you run discard.",
+			humanize.Noun(n, "step", "steps"), humanize.List(open.unseen, n),
+			humanize.Noun(n, "it", "them"))
 	}
 	render.AddAction(d.Section("%s", title), next)
 	d.Gap()
 	mark, verdict := verdictOf(s)
-	if len(open) > 0 && mark == term.OK {
+	switch {
+	case mark != term.OK || len(open.Steps) == 0:
+	case restart.Has(open.Steps, restart.KindComplete):
+		mark, verdict = term.Warning, verdict+". Replicas are missing"
+	case len(open.Steps) == len(open.unseen):
+		mark, verdict = term.Warning, verdict+". Steps after resume may still be open"
+	default:
 		mark, verdict = term.Warning, verdict+". Steps after resume are still open"
 	}
 	d.Verdict(mark, "Result: %s.", verdict)

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
@@ -32,6 +33,11 @@ type withPD struct {
 }
 
 func (c withPD) AskPD(context.Context) (*pdstate.ClusterState, error) { return c.pd, nil }
+
+func (withPD) FindShortfall(context.Context, *pdstate.ClusterState) (s pdclient.Shortfall,
+	_ error) {
+	return s, nil
+}
 
 // nodesOn gives each host, a letter, a member, a store and a TiDB.
 func nodesOn(hosts string) (nodes deploy.Nodes) {
@@ -80,7 +86,7 @@ func TestOpenClosingSteps(t *testing.T) {
 		var got []string
 		for _, note := range notes.Find(subject) {
 			open, _ := notes.FindOpen(t.Context(), note, withPD{now, pd}, now.Nodes)
-			for _, step := range open {
+			for _, step := range open.Steps {
 				got = append(got, step.Commands...)
 			}
 		}

@@ -27,7 +27,7 @@ func TestDrill(t *testing.T) {
 		t.Fatal("want three commands")
 	}
 
-	c.want(0, statusProd, "scale-in", "scale-out")
+	c.want(0, statusProd, "scale-in", "scale-out", "Replicas are missing")
 	for _, line := range resumed.after("Left for you").commands() {
 		if strings.Contains(line, "cluster scale-out") {
 			c.rebuild(2, 3)
@@ -38,7 +38,8 @@ func TestDrill(t *testing.T) {
 		}
 		c.want(0, line)
 	}
-	if open := without(c.want(0, statusProd).commands(), checkProd); len(open) > 0 {
+	done := c.want(0, statusProd, "All regions have their replicas (")
+	if open := without(done.commands(), checkProd); len(open) > 0 {
 		t.Errorf("status still offers %q", open)
 	}
 	c.cutAllPower()

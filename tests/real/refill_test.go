@@ -68,7 +68,7 @@ func TestSurvivorKeepsItsReplicas(t *testing.T) {
 	})
 	c.awaitZones("x", []byte("x1"), "ew")
 	c.tell("the survivor has all %d regions", len(c.regions()))
-	if strings.Contains(c.run(0, "status", c.dirs()[0]), "max-replicas") {
+	if strings.Contains(c.run(0, "status", c.dirs()[0]), `"max-replicas"`) {
 		t.Error("status still names the step")
 	}
 }

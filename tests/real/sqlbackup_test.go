@@ -70,8 +70,9 @@ func TestSQLBackups(t *testing.T) {
 		c.Error("status must name the paused task, and resume the new full backup")
 	}
 	c.pasteLine(left, `br log stop .*`)
-	if strings.Contains(c.readOpenSteps(), "nightly-pitr") {
-		c.Error("status still names the removed task")
+	if open := c.readOpenSteps(); strings.Contains(open, "log stop") ||
+		!strings.Contains(open, "Take a new full backup") {
+		c.Error("status must drop the removal of the task, and keep the new full backup")
 	}
 
 	c.br("log", "start", "--task-name=nightly-pitr", folder("new-log")) // refuses a second task

@@ -36,6 +36,7 @@ func (a *App) UseDeployment(ctx context.Context, t *ops.Cluster) {
 		}
 		if t.IsPlainCheck() && live.PD != nil {
 			live.StartSQL = t.FindSQLOutage(ctx)
+			live.Shortfall, live.ShortfallErr = t.FindShortfall(ctx, live.PD)
 		}
 		live.Pending = t.FindPending(ctx, t.ArgNodes)
 		a.Nodes.Live = live

@@ -1,19 +1,15 @@
 package closing
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
 	"path"
 	"slices"
-	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
-	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
 
@@ -61,6 +57,9 @@ func (s Subject) is(other Subject) bool {
 type Notes struct {
 	FS              fsys.FS
 	Dir, Deployment string
+	// Undiscarded are the ids of the repairs that are in place, and still have undo files. Save and
+	// FindOpen need them.
+	Undiscarded []string
 }
 
 // notePattern also matches closing-CLUSTER.json, the name up to release 0.9.
@@ -110,14 +109,10 @@ func (ns Notes) Find(s Subject) []Note {
 	return slices.DeleteFunc(own, func(n Note) bool { return len(n.Steps) == 0 })
 }
 
-// Save notes those steps of n whose end a look can show, and keeps those of an earlier repair.
-// nodes are all nodes of the deployment.
+// Save notes the steps of n, and keeps those of an earlier repair. nodes are all nodes of the
+// deployment.
 func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
-	n.Steps = slices.DeleteFunc(slices.Clone(n.Steps),
-		func(s restart.Step) bool {
-			return len(s.Nodes)+len(s.Relaxed)+len(s.Feeds) == 0 && s.Reread == nil &&
-				s.SafePoint == ""
-		})
+	n.Steps = slices.DeleteFunc(slices.Clone(n.Steps), needsNoNote)
 	hasFeeds := slices.ContainsFunc(n.Steps, func(s restart.Step) bool { return len(s.Feeds) > 0 })
 	n.Counts = countRoles(nodes)
 	n.File = ns.newPath(n)
@@ -127,12 +122,13 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 			continue
 		}
 		n.File = old.File
-		for _, s := range old.Steps {
+		for _, s := range ns.dropDiscarded(old) {
 			// A later repair has read the old rows, or has steps of its own for them.
 			isOutdated := s.Reread != nil && old.RepairID != n.RepairID ||
 				len(s.Feeds) > 0 && hasFeeds
 			if !isOutdated && !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
-				return len(s.Feeds) == 0 && slices.Equal(newer.Commands, s.Commands)
+				return len(s.Feeds) == 0 && slices.Equal(newer.Commands, s.Commands) &&
+					(!IsUnseen(s) || newer.What == s.What)
 			}) {
 				n.Steps = append(n.Steps, s)
 			}
@@ -180,85 +176,6 @@ func countRoles(nodes deploy.Nodes) map[deploy.Role]int {
 		}
 	}
 	return counts
-}
-
-// Deployment is the cluster of --tiup or --kube, as it is now.
-type Deployment interface {
-	// AskPD returns the state of the running PD.
-	AskPD(ctx context.Context) (*pdstate.ClusterState, error)
-	// FindUnreplaced returns the step that forgets those of some lost nodes that the deployment
-	// still has in their old form. The step is zero if there are none.
-	FindUnreplaced(ids []string, pd *pdstate.ClusterState) restart.Step
-}
-
-// FindOpen returns the steps of a note that are still open. d and nodes are nil without a
-// deployment. It empties a note that is done, so that no later change looks like an open step.
-func (ns Notes) FindOpen(ctx context.Context, n Note, d Deployment, nodes deploy.Nodes) (
-	open []restart.Step, _ error) {
-	pd, err := ns.askPD(ctx, n, d)
-	if err != nil || pd.ClusterID != n.ClusterID {
-		return nil, err
-	}
-	for _, s := range Order(n.Steps, nil) {
-		switch {
-		case s.Kind == restart.KindRestore:
-			s = s.OpenIn(pd)
-		case len(s.Feeds) > 0 || s.SafePoint != "":
-			if left, isOpen := s.WithPausedFeeds(pd); isOpen {
-				open = append(open, left)
-			}
-			continue
-		case s.Reread != nil:
-			s = rereadOf(*s.Reread, nodes)
-		case d == nil:
-			continue
-		case s.Kind == restart.KindForget:
-			s = d.FindUnreplaced(s.Nodes, pd)
-			nodes = nodes.Without(nodes.Named(s.Nodes...))
-		default:
-			missing := n.listMissing(nodes)
-			if missing == "" {
-				continue
-			}
-			s.Warnings = []string{"the cluster has " + missing +
-				". If you have added nodes, take them out of the file"}
-		}
-		if len(s.Commands) > 0 {
-			open = append(open, s)
-		}
-	}
-	if sawAll := d != nil || n.Deployment == ""; sawAll && len(open) == 0 {
-		n.Steps = nil
-		_ = ns.write(n) // the next look tries again
-	}
-	return open, nil
-}
-
-// listMissing names the roles that have fewer nodes than before; "" if there are none.
-func (n Note) listMissing(nodes deploy.Nodes) string {
-	var missing []string
-	now := countRoles(nodes)
-	for role, before := range n.Counts {
-		if now[role] < before {
-			missing = append(missing, fmt.Sprintf("%d of %d %s", now[role], before, role))
-		}
-	}
-	slices.Sort(missing)
-	return strings.Join(missing, ", ")
-}
-
-func (ns Notes) askPD(ctx context.Context, n Note, d Deployment) (*pdstate.ClusterState, error) {
-	if d != nil {
-		return d.AskPD(ctx)
-	}
-	client, err := pdclient.New(ns.FS,
-		pdclient.Options{URL: n.URL, CACert: n.CACert, Cert: n.Cert, Key: n.Key})
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	return client.State(ctx)
 }
 
 // DescribeRelaxed says which replicas a PD has not got back since a loss; "" if it has all. Without

@@ -65,3 +65,30 @@ func TestNoteOfAnEarlierRelease(t *testing.T) {
 	saveNote(t, notes, prod, "a:2379", "new")
 	wantNoted(t, notes, prod, "new old")
 }
+
+func TestLaterRepairKeepsUnseenStepsUntilDiscard(t *testing.T) {
+	for want, undiscarded := range map[string][]string{
+		"back up, re-enter 2, re-enter 1": {"1", "2"},
+		"back up, re-enter 2":             {"2"},
+		"":                                nil,
+	} {
+		notes := Notes{FS: memfs.New(vfs.NewMem()), Dir: "/cache", Undiscarded: undiscarded}
+		for _, id := range []string{"1", "2"} {
+			err := notes.Save(Note{ClusterID: 1, Subject: Subject{Deployment: "prod", RepairID: id},
+				Steps: []restart.Step{{What: "save", SavesRows: true}, {What: "back up"},
+					{What: "re-enter " + id}, {What: "discard", Discards: true}}}, nil)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		open, err := notes.FindOpen(t.Context(), notes.Find(Subject{Deployment: "prod"})[0],
+			onlyPD{}, nil)
+		var got []string
+		for _, s := range open.Steps {
+			got = append(got, s.What)
+		}
+		if err != nil || strings.Join(got, ", ") != want {
+			t.Errorf("%q, %v; want %q", got, err, want)
+		}
+	}
+}

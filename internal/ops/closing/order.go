@@ -32,7 +32,7 @@ func Order(steps, ofNodes []restart.Step) []restart.Step {
 			return 1
 		case s.Kind == restart.KindScaleOut:
 			return 2
-		case s.Kind == restart.KindRestore:
+		case s.Kind == restart.KindRestore, s.Kind == restart.KindComplete:
 			return 3
 		case s.Discards:
 			return 4
@@ -97,7 +97,8 @@ func Guard(steps []restart.Step, status hint.Message, spell hint.Speller) (all [
 		if s.Kind == restart.KindForget {
 			spell = omitWithout(spell)
 			all = append(all, restart.Step{Run: spell(status),
-				What: "If a lost host ever answers again, run this at once. It also lists open steps"})
+				What: "If a lost host ever answers again, run this at once. It also lists open " +
+					"steps, and says when all replicas are back"})
 		}
 	}
 	return all

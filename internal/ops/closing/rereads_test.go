@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
@@ -18,6 +19,11 @@ type onlyPD struct{ Deployment }
 
 func (onlyPD) AskPD(context.Context) (*pdstate.ClusterState, error) {
 	return &pdstate.ClusterState{ClusterID: 1}, nil
+}
+
+func (onlyPD) FindShortfall(context.Context, *pdstate.ClusterState) (s pdclient.Shortfall,
+	_ error) {
+	return s, nil
 }
 
 func TestRereadsStayOpenUntilTheyAreDone(t *testing.T) {
@@ -32,7 +38,7 @@ func TestRereadsStayOpenUntilTheyAreDone(t *testing.T) {
 		for _, n := range notes.Find(note.Subject) {
 			open, findErr := notes.FindOpen(t.Context(), n, onlyPD{}, nil)
 			err = errors.Join(err, findErr)
-			for _, s := range open {
+			for _, s := range open.Steps {
 				got = append(got, strings.TrimPrefix(s.Run.String(), "tikv-repair "))
 			}
 		}

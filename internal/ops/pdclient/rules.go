@@ -12,12 +12,18 @@ import (
 // Otherwise the set is empty, and only one page was read.
 func (c *Client) RulesBesideTiFlash(ctx context.Context, clusterID uint64) (set pdstate.RuleSet,
 	_ error) {
-	root := fmt.Sprintf("/pd/%d/rule", clusterID)
-	ofTiFlash := fmt.Sprintf("%ss/%x", root, pdstate.TiFlashGroup) // the key is GROUP-ID, in hex
+	// The key of a rule is GROUP-ID, in hex.
+	ofTiFlash := fmt.Sprintf("/pd/%d/rules/%x", clusterID, pdstate.TiFlashGroup)
 	first, _, err := c.readKeyPage(ctx, ofTiFlash+"-", ofTiFlash+".")
 	if err != nil || len(first) == 0 {
 		return set, err
 	}
+	return c.readRules(ctx, clusterID)
+}
+
+// readRules returns PD's placement rules and their groups.
+func (c *Client) readRules(ctx context.Context, clusterID uint64) (set pdstate.RuleSet, _ error) {
+	root := fmt.Sprintf("/pd/%d/rule", clusterID)
 	keys, err := c.readKeys(ctx, below(root+"s"), below(root+"_group"))
 	for _, kv := range keys {
 		switch {

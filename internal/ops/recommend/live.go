@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -27,6 +28,9 @@ type Live struct {
 	Regions    []raftstate.Region
 	Led        map[uint64]bool // by id: PD knows a leader
 	RegionsErr error
+	// Shortfall counts the regions that are missing replicas, unless ShortfallErr is set.
+	Shortfall    pdclient.Shortfall
+	ShortfallErr error
 	// Pending are the pods with data that get no node.
 	Pending []*problem.PendingPod
 	// StartSQL is set if PD serves, and no TiDB does.

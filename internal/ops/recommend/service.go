@@ -25,13 +25,18 @@ func (c *recommender) nextForPending() (next NextAction) {
 	return next
 }
 
-// addServiceProblems reports the Pending pods, and a missing TiDB.
+// addServiceProblems reports the Pending pods, missing replicas, and a missing TiDB.
 func (c *recommender) addServiceProblems() {
 	if c.Nodes.Live == nil {
 		return
 	}
 	for _, p := range c.Nodes.Live.Pending {
 		c.crossCheck.Add(p)
+	}
+	if short := c.Nodes.Live.Shortfall; short.Regions > 0 {
+		c.crossCheck.Add(&problem.RelaxedReplicas{Effects: short.String()})
+	} else if c.Nodes.Live.ShortfallErr != nil {
+		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked, "whether replicas are missing")
 	}
 	if c.lacksSQL() {
 		c.crossCheck.Add(new(problem.NoSQL))

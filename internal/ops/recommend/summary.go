@@ -154,6 +154,9 @@ func (c *recommender) sumUp(next NextAction) (Grade, string) {
 	partial := c.countPartialTxns()
 	say(partial > 0 && !c.noQuorum, "at least %s partially committed",
 		humanize.Plural(partial, "transaction is", "transactions are"))
+	say(len(bad) == 0 && c.Nodes.Live.hasRunningPD() &&
+		slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.RelaxedReplicas]),
+		"the cluster may not survive the next loss, because its replicas are not restored")
 	if len(bad) > 0 {
 		return grade, strings.Join(bad, "; ")
 	}

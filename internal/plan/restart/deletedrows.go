@@ -8,7 +8,7 @@ func (s *stepBuilder) addSaveRows() {
 	if r == nil || !r.OwesRows {
 		return
 	}
-	step := Step{Kind: KindAfter, What: "Save the deleted rows",
+	step := Step{Kind: KindAfter, SavesRows: true, What: "Save the deleted rows",
 		Why: "only the undo files have them. Do it soon: GC deletes the previous version of " +
 			"each row that applications overwrite",
 		Run: hint.Say("`deleted-rows -o %s %D`", r.DeletedRows, s.input.Backups)}

@@ -37,6 +37,8 @@ type Step struct {
 	Undo []pdstate.Request `json:"undo_requests,omitempty"`
 	// Discards: the step deletes the backups of the repair.
 	Discards bool `json:"discards,omitempty"`
+	// SavesRows: the step writes the deleted-rows file.
+	SavesRows bool `json:"saves_rows,omitempty"`
 	// Reread is set if the step makes up for --quick.
 	Reread *Reread `json:"reread,omitempty"`
 	// NeedsClients: people can do the step only when TiFlash and TiCDC run again.
