@@ -11,6 +11,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"os"
+	"regexp"
 	"sync"
 	"testing"
 	"time"
@@ -77,6 +78,7 @@ func Start(tb testing.TB, dir string, begin mvcc.TS) *Writer {
 		stop: make(chan struct{}), ended: make(chan struct{})}
 	w.number, err = db.FreeNumber()
 	must(tb, errors.Join(err, s.Close()))
+	forgetPD(tb, fs.PathJoin(dir, "last_tikv.toml"))
 	w.lock, err = fs.LockFile(fs.PathJoin(dir, "LOCK"), fsys.Flock, fsys.LockExclusive)
 	must(tb, err)
 	path := fs.PathJoin(db.Dir, manifest.ManifestName(w.number))
@@ -89,6 +91,19 @@ func Start(tb testing.TB, dir string, begin mvcc.TS) *Writer {
 	go w.run()
 	tb.Cleanup(w.end)
 	return w
+}
+
+var pdEndpoints = regexp.MustCompile(`(?m)^endpoints = \[[^\]]*\]`)
+
+// forgetPD deletes the addresses of PD from a configuration. The readers of a running store would
+// connect to them, and they do not belong to the test.
+func forgetPD(tb testing.TB, config string) {
+	text, err := os.ReadFile(config)
+	if errors.Is(err, os.ErrNotExist) {
+		return
+	}
+	must(tb, err)
+	must(tb, os.WriteFile(config, pdEndpoints.ReplaceAll(text, []byte("endpoints = []")), 0o644))
 }
 
 func must(tb testing.TB, err error) {
