@@ -204,8 +204,7 @@ func (s *stepBuilder) addRecoverPD() {
 			s.program("pd-recover"), s.quoteURL(""), cluster, s.newID)},
 		Warnings: []string{
 			"a new PD has no configuration, no keyspaces, and no rules that were set by hand or " +
-				"by ALTER RANGE: set them again. Changefeeds and log backups have ended, so " +
-				"all sinks are stale: " + backupsRunbook,
+				"by ALTER RANGE: set them again",
 		}})
 }
 
