@@ -141,10 +141,14 @@ func (c *collector) writeLocks() error {
 	if err != nil {
 		return err
 	}
-	for _, l := range c.locks.late {
+	// The reader of the lines may be in this process, so each line is freed once it has a copy.
+	late := c.locks.late
+	c.locks = lockLines{}
+	for i, l := range late {
 		if err := c.writeLock(l); err != nil {
 			return err
 		}
+		late[i] = nil
 	}
 	return nil
 }

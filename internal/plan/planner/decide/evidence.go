@@ -1,7 +1,9 @@
 package decide
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -35,9 +37,9 @@ type txnEvidence struct {
 	keys     *keyMap
 	notes    *Diagnostics
 
-	// newTxnEvidence fills these. locks has the reported locks by their raw user key. commits has
-	// each commit_ts that a store has found at any key, by its start_ts.
-	locks   map[string][]*report.LockReport
+	// newTxnEvidence fills these. locks has the reported locks, sorted by key. commits has each
+	// commit_ts that a store has found at any key, by its start_ts.
+	locks   []*report.LockReport
 	commits map[mvcc.TS]mvcc.TS
 	// currentStartTS is the start_ts of the transaction that txn.Judge is deciding. Its caller sets
 	// it.
@@ -48,10 +50,9 @@ type txnEvidence struct {
 
 func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *Diagnostics) *txnEvidence {
 	e := &txnEvidence{Input: replicas.Input, replicas: replicas, keys: keys, notes: n,
-		locks: map[string][]*report.LockReport{}, commits: map[mvcc.TS]mvcc.TS{}}
-	for _, l := range e.Reports.Locks {
-		e.locks[string(l.Key)] = append(e.locks[string(l.Key)], l)
-	}
+		locks: slices.Clone(replicas.Input.Reports.Locks), commits: map[mvcc.TS]mvcc.TS{}}
+	slices.SortStableFunc(e.locks,
+		func(a, b *report.LockReport) int { return bytes.Compare(a.Key, b.Key) })
 	for _, t := range e.Reports.Logged {
 		e.commits[t.StartTS] = t.CommitTS
 	}
@@ -63,6 +64,17 @@ func newTxnEvidence(replicas *replicaSet, keys *keyMap, n *Diagnostics) *txnEvid
 		}
 	}
 	return e
+}
+
+// locksAt returns the locks that the stores have reported at a raw user key.
+func (e *txnEvidence) locksAt(user []byte) []*report.LockReport {
+	from, _ := slices.BinarySearchFunc(e.locks, user,
+		func(l *report.LockReport, user []byte) int { return bytes.Compare(l.Key, user) })
+	to := from
+	for to < len(e.locks) && bytes.Equal(e.locks[to].Key, user) {
+		to++
+	}
+	return e.locks[from:to]
 }
 
 // ask is Input.Ask for a question about transactions.
@@ -194,7 +206,7 @@ func (e *txnEvidence) LockOf(user []byte) (out []mvcc.Lock, err error) {
 	if kept == nil {
 		return nil, nil
 	}
-	for _, l := range e.locks[string(user)] {
+	for _, l := range e.locksAt(user) {
 		if l.StoreID != kept.StoreID {
 			continue
 		}

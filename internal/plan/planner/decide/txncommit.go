@@ -26,7 +26,7 @@ func (tj *txnJudge) commitLocks(t *lockedTxn, commit mvcc.TS) {
 	if !slices.ContainsFunc(t.Locks, tj.txns.Evidence.IsKept) {
 		return
 	}
-	if tj.Opt.Running && !slices.ContainsFunc(t.Keys,
+	if tj.Opt.Running && !slices.ContainsFunc(t.NamedKeys(),
 		func(key string) bool { return !tj.ends.isServing(tj.keys.RangeAt([]byte(key))) }) {
 		return // its client is committing it right now
 	}
@@ -58,7 +58,7 @@ func (tj *txnJudge) keysToCommit(t *lockedTxn, commit mvcc.TS) map[string]bool {
 	stopsAsyncCommit := func(key string) bool {
 		return state(key) != keyLockedAsync && state(key) != keyCommitted
 	}
-	if state(t.Primary) != keyCommitted && slices.ContainsFunc(t.Keys, stopsAsyncCommit) {
+	if state(t.Primary) != keyCommitted && slices.ContainsFunc(t.NamedKeys(), stopsAsyncCommit) {
 		toCommit[t.Primary] = true
 	}
 	for _, l := range t.Locks {
@@ -79,7 +79,7 @@ func (tj *txnJudge) mayBeStuck(t *lockedTxn) bool {
 		kept[string(l.Key)] = kept[string(l.Key)] || tj.txns.Evidence.IsKept(l)
 	}
 	unlocked := 0
-	for _, key := range t.Keys {
+	for _, key := range t.NamedKeys() {
 		unlocked += replicastate.Btoi(!kept[key])
 	}
 	// That needs a primary that is still locked, and two secondaries without a lock.

@@ -43,7 +43,7 @@ func (tj *txnJudge) noteIfUndecided(t *lockedTxn) {
 func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
 	// A key with neither a lock nor a record tears the transaction, unless GC may have
 	// deleted the record.
-	for _, key := range t.Keys {
+	for _, key := range t.NamedKeys() {
 		if tj.txns.Evidence.state([]byte(key), t.StartTS) == keyMissing &&
 			!tj.mayBeCollected(commit) && !tj.ends.isServing(tj.keys.RangeAt([]byte(key))) {
 			tj.addTear(t.StartTS, commit, []byte(key), tj.keys.RangeAt([]byte(key)))

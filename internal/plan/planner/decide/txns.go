@@ -1,8 +1,9 @@
 package decide
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -156,7 +157,19 @@ type lockedTxn struct {
 	mvcc.TxnKey
 	// Locks are those of all stores, as LockedTxns has collected them.
 	Locks []*report.LockReport
-	Keys  []string // that its locks name: the primary, and the secondaries of an async commit
+}
+
+// NamedKeys returns the sorted keys that the locks name: the primary, and the secondaries of an
+// async commit.
+func (t *lockedTxn) NamedKeys() []string {
+	keys := []string{t.Primary}
+	for _, l := range t.Locks {
+		for _, key := range l.Secondaries {
+			keys = append(keys, string(key))
+		}
+	}
+	slices.Sort(keys)
+	return slices.Compact(keys)
 }
 
 func (t *lockedTxn) countLocks() (n int) {
@@ -176,24 +189,19 @@ func (t *lockedTxn) Earliest() (ts mvcc.TS) {
 
 // LockedTxns returns the transactions of the reported locks, by start_ts, up to until.
 func (in *Input) LockedTxns(until mvcc.TS) (out []*lockedTxn) {
-	byKey := map[mvcc.TxnKey]*lockedTxn{}
-	for _, l := range in.Reports.Locks {
-		if l.StartTS > until {
-			continue // in a report that was made without T
-		}
-		k := txn.KeyOf(l.Lock())
-		if byKey[k] == nil {
-			byKey[k] = &lockedTxn{TxnKey: k, Keys: []string{k.Primary}}
-		}
-		t := byKey[k]
-		t.Locks = append(t.Locks, l)
-		for _, s := range l.Secondaries {
-			t.Keys = append(t.Keys, string(s))
-		}
+	compare := func(a, b *report.LockReport) int {
+		return cmp.Or(cmp.Compare(a.StartTS, b.StartTS), bytes.Compare(a.Primary, b.Primary))
 	}
-	for _, k := range slices.SortedFunc(maps.Keys(byKey), mvcc.TxnKey.Compare) {
-		byKey[k].Keys = slices.Compact(slices.Sorted(slices.Values(byKey[k].Keys)))
-		out = append(out, byKey[k])
+	locks := slices.Clone(in.Reports.Locks)
+	slices.SortStableFunc(locks, compare)
+	// A report that was made without T has later locks, too.
+	for len(locks) > 0 && locks[0].StartTS <= until {
+		n := 1
+		for n < len(locks) && compare(locks[0], locks[n]) == 0 {
+			n++
+		}
+		out = append(out, &lockedTxn{txn.KeyOf(locks[0].Lock()), locks[:n:n]})
+		locks = locks[n:]
 	}
 	return out
 }
@@ -253,7 +261,7 @@ func (tj *txnJudge) findOutcome(rules *txn.Judge, t *lockedTxn, needed bool) (v 
 		return txn.Status{Outcome: txn.OutcomeLate, Reason: why}, false
 	}
 	answered = true
-	for _, key := range t.Keys {
+	for _, key := range t.NamedKeys() {
 		q := keyQuestion(raftstate.Key(key), t.StartTS, tj.StoreIDs())
 		if ok := tj.txns.Evidence.ask(q, needed); !ok {
 			answered = false

@@ -169,7 +169,7 @@ func (df *doubtFinder) addOpenLocks() {
 		}
 		// A lost commit must be after both limits. If the replicas would show a commit until 100,
 		// and the locks allow none before 120, the doubt is since 119.
-		wouldShowUntil := df.commitWouldShowUntil(txn.Primary, txn.Keys)
+		wouldShowUntil := df.commitWouldShowUntil(txn.Primary, txn.NamedKeys())
 		impossibleUntil := txn.Earliest() - 1
 		since := max(wouldShowUntil, impossibleUntil)
 		for _, lock := range txn.Locks {
