@@ -49,7 +49,8 @@ func (p runningProd) want(status int, line string, texts ...string) string {
 		e := p.env(network, out, "no")
 		network.Far = func(_ transport.Address, pipes io.ReadWriteCloser) {
 			far := memEnv(p.far, nil, nil)
-			if far.FS = (storesInUse{far.FS, []string{"/store"}}); p.disk != nil {
+			far.FS = storesInUse{far.FS, []string{"/store"}}
+			if p.disk != nil {
 				far.FS = p.disk(far.FS)
 			}
 			term.ServeFar(p.t.Context(), far, addCommands, pipes)
@@ -195,7 +196,8 @@ func TestCommandsForOneStoreRefuseWhileItRuns(t *testing.T) {
 	if err := many.Start(memfs.New(disk), "/store0"); err != nil {
 		t.Fatal(err)
 	}
-	if err := repair.RehearseApply(t.Context(), store, apply); !errors.Is(err, errs.ErrPlanMismatch) {
+	err := repair.RehearseApply(t.Context(), store, apply)
+	if !errors.Is(err, errs.ErrPlanMismatch) {
 		t.Error("a store that was started:", err)
 	}
 }

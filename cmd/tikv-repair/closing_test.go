@@ -102,6 +102,8 @@ func TestMissingReplicasAreReportedUntilAllAreBack(t *testing.T) {
 		{"id":2,"start_key":"72","peers":[`+voter+`,{"store_id":8,"role_name":"Learner"}]}]}`)
 	const missing = "replicas are missing in 1 of 2 regions; the worst has only 1 of 3"
 	wantUnsafe(missing)
+	pd.answer("config", `{"replication":{"max-replicas":3,"enable-placement-rules":"true"}}`)
+	wantUnsafe(missing)
 	// The lost nodes leave the topology, and the notes are lost.
 	p.editMeta(func(meta string) string {
 		meta, _, _ = strings.Cut(strings.Replace(meta, ", {host: h3}", "", 1), "\n  - {host: h2")

@@ -86,10 +86,11 @@ func TestNoServerIsStoppedForNothing(t *testing.T) {
 func TestNoServerIsStoppedForARefusal(t *testing.T) {
 	p := newProd(t, "")
 	p.far, p.down = fixtures.Mem(t, "tidb-mistakes", fixtures.WithPD()), nil
+	pd := playPD(t)
 	p.editMeta(func(string) string {
 		return `
 topology:
-  pd_servers: [{host: h1, data_dir: /pd, advertise_client_addr: "` + playPD(t).URL + `"}]
+  pd_servers: [{host: h1, data_dir: /pd, advertise_client_addr: "` + pd.URL + `"}]
   tikv_servers:
   - {host: h1, port: 1, data_dir: /store0, advertise_addr: "127.0.0.1:20160"}
   - {host: h2, port: 2, data_dir: /store1, advertise_addr: "127.0.0.1:20161"}
@@ -100,9 +101,19 @@ topology:
 	now := time.Date(2026, 12, 30, 13, 0, 0, 0, time.UTC)
 	wantAt(t, now, p.declining, 1, reset+"2026-12-30T12:51:00Z", "job-at-t",
 		"no server was stopped")
+	// The recorded PD is that of another cluster. Without it, PD's directory counts.
+	wantAt(t, now, p.declining, 16, reset+"471501350278791169", "belongs to cluster",
+		"no server was stopped")
+	wantAt(t, now, p.declining, 1, "recover --tiup prod", "belongs to cluster",
+		"no server was stopped")
+	pd.Close()
 	wantAt(t, now, p.declining, 32, reset+"471501350278791169", "ago deletes about",
 		"Stop these servers?")
-	p.wantKilled()
+	// The dry run gets to its end on the locked stores of a real TiDB.
+	out := runningProd{prod: p}.want(32, reset+"471501350278791169 --verbose")
+	if strings.Contains(out, "only after the stop") {
+		t.Error(out)
+	}
 }
 
 func TestNoServerIsStoppedForDeletedCommits(t *testing.T) {

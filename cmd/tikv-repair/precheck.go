@@ -119,10 +119,11 @@ func (a *app) rehearseRepair(cmd *cobra.Command, o *planOptions, run repair.Runn
 		run.PDRegions, _, _ = deploy.AskRegions(ctx, a.FS, t.Deployment, t.FirstMember())
 	}
 	planner.PlanID = cmd.Name() + "-rehearsal"
-	return a.Rehearse(a.deployed.ArgNodes.Dirs(), func(stores []rpc.Client, r *repair.DryRun) error {
+	dirs := a.deployed.ArgNodes.Dirs()
+	return a.Rehearse(dirs, func(stores []rpc.Client, r *repair.DryRun) error {
 		return run.Rehearse(ctx, stores, repair.ClusterOptions{Command: cmd.Name(), Plan: planner,
 			Quick: o.quick, Rehearsal: r, Now: run.Now, Threads: a.Threads,
-			Memory: int64(a.Memory), Version: a.Version}, outlook)
+			Memory: int64(a.Memory), Version: a.Version, Step: a.sayStep}, outlook)
 	})
 }
 
@@ -170,7 +171,8 @@ func (a *app) checkApplyBeforeStop(ctx context.Context, o *applyOptions) error {
 		return nil
 	}
 	return withoutStop(a.Rehearse(dirs, func(stores []rpc.Client, r *repair.DryRun) error {
-		return rpc.Each(ctx, stores, a.Threads, func(ctx context.Context, _ int, s rpc.Client) error {
+		return rpc.Each(ctx, stores, a.Threads, func(ctx context.Context, _ int,
+			s rpc.Client) error {
 			return repair.RehearseApply(ctx, s, repair.ClusterOptions{Given: p, Rehearsal: r,
 				Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version})
 		})

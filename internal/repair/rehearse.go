@@ -45,7 +45,13 @@ func (r Running) Rehearse(ctx context.Context, stores []rpc.Client, o ClusterOpt
 			return err
 		}
 	}
-	out.IsIncomplete = err != nil
+	if errors.Is(err, errs.ErrUsage) || isOfOtherCluster(err) {
+		return err
+	}
+	if err != nil {
+		d.options.Step("the dry run on the running stores has ended early: %v", err)
+	}
+	out.IsIncomplete = err != nil || d.plan.ToTS != 0 && d.result.Loss == nil
 	if d.plan == nil || d.result.DoneBefore {
 		return errs.Interrupted(ctx)
 	}
@@ -62,6 +68,15 @@ func (r Running) Rehearse(ctx context.Context, stores []rpc.Client, o ClusterOpt
 		out.Loss = d.plan.LossSummary
 	}
 	return cmp.Or(errs.Interrupted(ctx), d.findFullDisk(ctx))
+}
+
+// isOfOtherCluster tells whether there is no plan because the stores and PD have different ids.
+func isOfOtherCluster(err error) bool {
+	noPlan, ok := errors.AsType[*NoPlanError](err)
+	return ok && slices.ContainsFunc(noPlan.Problems, func(p problem.Problem) bool {
+		mismatch, ok := p.(*problem.ReportMismatch)
+		return ok && mismatch.OtherCluster
+	})
 }
 
 // whileRunning returns the options of a dry run that reads little, and accepts running stores.
@@ -97,10 +112,9 @@ func (d *driver) previewRunning(ctx context.Context) error {
 
 // listLastingKinds returns the problems that running stores show as they would after their stop.
 func (r Running) listLastingKinds() []problem.Problem {
-	kinds := []problem.Problem{new(problem.Unsupported), new(problem.ClusterMix),
-		new(problem.TiFlashStore), new(problem.MissingReport), new(problem.MultiStore),
-		new(problem.BadOverride), new(problem.PanicMark), new(problem.Flashback),
-		new(problem.PartialRewind), new(problem.RawData),
+	kinds := []problem.Problem{new(problem.Unsupported), new(problem.MissingReport),
+		new(problem.MultiStore), new(problem.BadOverride), new(problem.PanicMark),
+		new(problem.Flashback), new(problem.PartialRewind), new(problem.RawData),
 		// The stop can move a consistent T by seconds, which hardly changes the number of rows.
 		new(problem.MostRowsLost), new(problem.NothingLeft)}
 	if r.Plan.ToTS != 0 {
