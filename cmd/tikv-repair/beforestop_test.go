@@ -99,6 +99,12 @@ func TestLossRefusesBeforeTheStop(t *testing.T) {
 	pd.answer(allRegions, "{}")
 	p.want(1, recover+"h2 --without h3", "missing-report", "no server was stopped")
 	p.want(32, recover+"h2,h3", "Stop these servers?")
+
+	// PD has the regions of a later moment than the stores.
+	later := playPD(t).answers["GET /pd/api/v1/"+allRegions]
+	pd.answer(allRegions, later[len(later)-1].Answer)
+	p.want(32, recover+"h2,h3", "Stop these servers?")
+	p.want(32, recover+"h2,h3 --to-ts consistent --force=most-rows-lost", "Stop these servers?")
 }
 
 // addOldRows gives a store an SST, which the fixture lacks.

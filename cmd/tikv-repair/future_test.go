@@ -102,10 +102,6 @@ topology:
 	wantAt(t, now, p.declining, 1, reset+"2026-12-30T12:51:00Z", "job-at-t",
 		"no server was stopped")
 	// The recorded PD is that of another cluster. Without it, PD's directory counts.
-	wantAt(t, now, p.declining, 16, reset+"471501350278791169", "belongs to cluster",
-		"no server was stopped")
-	wantAt(t, now, p.declining, 1, "recover --tiup prod", "belongs to cluster",
-		"no server was stopped")
 	pd.Close()
 	wantAt(t, now, p.declining, 32, reset+"471501350278791169", "ago deletes about",
 		"Stop these servers?")

@@ -45,9 +45,6 @@ func (r Running) Rehearse(ctx context.Context, stores []rpc.Client, o ClusterOpt
 			return err
 		}
 	}
-	if errors.Is(err, errs.ErrUsage) || isOfOtherCluster(err) {
-		return err
-	}
 	if err != nil {
 		d.options.Step("the dry run on the running stores has ended early: %v", err)
 	}
@@ -68,15 +65,6 @@ func (r Running) Rehearse(ctx context.Context, stores []rpc.Client, o ClusterOpt
 		out.Loss = d.plan.LossSummary
 	}
 	return cmp.Or(errs.Interrupted(ctx), d.findFullDisk(ctx))
-}
-
-// isOfOtherCluster tells whether there is no plan because the stores and PD have different ids.
-func isOfOtherCluster(err error) bool {
-	noPlan, ok := errors.AsType[*NoPlanError](err)
-	return ok && slices.ContainsFunc(noPlan.Problems, func(p problem.Problem) bool {
-		mismatch, ok := p.(*problem.ReportMismatch)
-		return ok && mismatch.OtherCluster
-	})
 }
 
 // whileRunning returns the options of a dry run that reads little, and accepts running stores.
