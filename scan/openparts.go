@@ -96,7 +96,7 @@ func (s *Store) openTitan() (err error) {
 		err = s.salvageTitanIfNeeded(err)
 	}
 	if s.Titan != nil {
-		s.Titan.ReadDamaged = s.options.SkipDamage
+		s.Titan.ReadDamaged, s.Titan.OnDamage = s.options.SkipDamage, s.options.OnDamage
 	}
 	return err
 }

@@ -50,7 +50,7 @@ func (s *Store) openRaftEngine() error {
 	// Before is an engine that has read these directories earlier, or nil. If files were only added
 	// since, Open reads only the new ones. Reopen provides such an engine in s.raftBefore.
 	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.options.SkipDamage,
-		Before: s.raftBefore, Threads: s.logThreads()}
+		Before: s.raftBefore, Threads: s.logThreads(), OnDamage: s.options.OnDamage}
 	memo, shared := s.options.Memo, s.shared()
 	if shared != nil {
 		memo = &shared.memo
@@ -88,8 +88,8 @@ func (s *Store) openRaftDB() (err error) {
 	// the sequence numbers shows a missing log. Rebuild is for the case that the MANIFEST is lost.
 	o := rocks.Options{WALDir: s.Layout.RaftWALDir, Spill: s.raftSpill(), Stop: s.options.Stop,
 		SkipDamage: s.options.SkipDamage, Manifest: s.options.Manifest, Logged: true,
-		Rebuild: rebuild.Options{Families: []string{CFDefault},
-			InfoLog: s.Layout.RaftInfoLog}}
+		OnDamage: s.options.OnDamage,
+		Rebuild:  rebuild.Options{Families: []string{CFDefault}, InfoLog: s.Layout.RaftInfoLog}}
 	if sh := s.shared(); sh != nil {
 		o.Replay = s.prepareReplay(&sh.raftLogs, "raft")
 	}

@@ -73,6 +73,10 @@ type Options struct {
 	// SkipDamage makes readers continue after damaged blocks and SSTs. Damage then lists the
 	// keys that could not be read.
 	SkipDamage bool
+	// OnDamage gets each error with which a read meets a damaged SST, blob file or raft log file.
+	// Many readers go on without the record, so only this tells that none has met damage. It may
+	// be nil. Several goroutines may call it.
+	OnDamage func(error)
 	// Strays makes readers find rows whose region records are lost. Regions then has a region
 	// without an id for each range of such rows.
 	Strays bool
@@ -241,7 +245,7 @@ func (s *Store) open() error {
 	defer s.warnOfUnreadableDirs()
 	o := rocks.Options{WALDir: s.Layout.KVWALDir, Spill: s.Spill(), HeadProps: boundProps,
 		Bound: boundOf, Stop: s.options.Stop, SkipDamage: s.options.SkipDamage,
-		Logs:     s.options.Logs,
+		OnDamage: s.options.OnDamage, Logs: s.options.Logs,
 		Manifest: s.options.Manifest, Rebuild: RebuildOptions(families),
 		Before: s.dbBefore}
 	if err = s.openDB(o); err != nil {

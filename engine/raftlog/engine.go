@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -26,6 +27,8 @@ type Engine struct {
 	blocks []block
 	// groups has the entry positions and the keys of each raft group, after both queues.
 	groups memtables
+	// onDamage is Options.OnDamage.
+	onDamage func(error)
 
 	// idle are the cursors that no reader uses. Each keeps the block that it decoded last: a
 	// region's entries are asked for several times in a row.
@@ -192,7 +195,15 @@ func (e *Engine) AfterDamage(region, index uint64) bool {
 // Entries implements Store. The checksum of every block that is touched is verified, and that each
 // entry has the index under which it is stored: TiKV panics where it has not.
 func (e *Engine) Entries(region, from, to uint64, fn func(e raftstate.Entry) error) error {
-	return e.entriesOf(e.groups[region], region, from, to, fn)
+	var fnErr error
+	err := e.entriesOf(e.groups[region], region, from, to, func(entry raftstate.Entry) error {
+		fnErr = fn(entry)
+		return fnErr
+	})
+	if e.onDamage != nil && fnErr == nil && errs.Unreadable(err) {
+		e.onDamage(err)
+	}
+	return err
 }
 
 func (e *Engine) entriesOf(g *group, region, from, to uint64,

@@ -34,6 +34,9 @@ type Options struct {
 	// Before is an earlier view of the same directories, or nil. If files were only added since,
 	// Open reads only those.
 	Before *Engine
+	// OnDamage gets the error of each live entry that cannot be read after Open. It may be nil.
+	// Several goroutines may call it.
+	OnDamage func(error)
 }
 
 // Open reads a raft-engine directory as TiKV does: the rewrite queue, then the append queue over
@@ -62,6 +65,7 @@ func Open(fs fsys.FS, dir string, o Options) (*Engine, *Report, error) {
 		return nil, nil, err
 	}
 	r.joinQueues()
+	r.onDamage = o.OnDamage
 	if r.cache == nil && o.Keep > 0 {
 		r.cache = &blockCache{stored: make([]atomic.Pointer[[]byte], len(r.blocks))}
 		r.cache.room.Store(o.Keep)

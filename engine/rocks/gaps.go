@@ -204,7 +204,7 @@ func (db *DB) ReadStrictly(read func() error) error {
 	usual := db.tables
 	defer func() { db.tables = usual }()
 	db.tables = newTableCache(usual.fs, usual.limit, usual.path)
-	db.tables.clip = usual.clip
+	db.tables.clip, db.tables.onDamage = usual.clip, usual.onDamage
 	return errors.Join(read(), db.tables.closeIdle())
 }
 

@@ -42,6 +42,9 @@ type Options struct {
 	TablePath func(number uint64) string
 	// SkipDamage makes iterators continue after damaged blocks and tables. DB.Gaps lists them.
 	SkipDamage bool
+	// OnDamage gets each error with which a read meets a damaged SST of the database, even if the
+	// reader goes on. It may be nil. Several goroutines may call it.
+	OnDamage func(error)
 	// Logs is the policy for damaged write-ahead logs: stop at the damage, or read on after it.
 	Logs LogUse
 	// Logged promises that the database never writes with the write-ahead log disabled. Open then
@@ -109,6 +112,7 @@ func (db *DB) initTableCache(o Options) {
 	const maxIdle = 256 // SST readers that stay open without a user
 	db.tables = newTableCache(db.FS, maxIdle, db.pathToRead)
 	db.tables.clip = db.joinedPaths != nil // Join shows only a key range of each database
+	db.tables.onDamage = o.OnDamage
 	if o.SkipDamage {
 		db.tables.skip = db.gapRecorder
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
@@ -21,6 +22,8 @@ type tableCache struct {
 	// skip makes the readers skip damaged blocks. It returns the callback to which the reader of f
 	// reports each skipped part. If skip is nil, damage is an error.
 	skip func(cf string, f *manifest.FileMeta) func(sst.Gap)
+	// onDamage is Options.OnDamage.
+	onDamage func(error)
 	// clip hides the records outside the key range in a table's FileMeta. It is for a view that
 	// joins several databases, and takes only one range of keys from each.
 	clip bool
@@ -80,15 +83,19 @@ func (c *tableCache) acquire(cf string, f *manifest.FileMeta) (*cachedTable, err
 		o.Skip = c.skip(cf, f)
 	}
 	if !fromOverlay {
+		o.OnDamage = c.onDamage
 		if c.clip {
 			o.Lower, o.Upper = clipBounds(f)
 		} else {
-			// With Skip, a block counts as damaged if it has a key outside of these bounds.
+			// A block counts as damaged if it has a key outside of these bounds.
 			o.Smallest, o.Largest = f.Smallest.User, f.Largest.User
 		}
 	}
 	t.r, t.err = sst.Open(c.fs, c.path(f.Number), o)
 	if t.err != nil {
+		if o.OnDamage != nil && errs.Unreadable(t.err) {
+			o.OnDamage(t.err)
+		}
 		c.mu.Lock()
 		delete(c.open, f.Number)
 		c.mu.Unlock()

@@ -38,7 +38,9 @@ type Store struct {
 	// ReadDamaged makes Get read files whose header or end is damaged. An index tells where each
 	// value is, and each has a checksum.
 	ReadDamaged bool
-	damage      map[uint64]error // what FindDamage has found
+	// OnDamage gets each error with which Get meets a damaged live file; it may be nil.
+	OnDamage func(error)
+	damage   map[uint64]error // what FindDamage has found
 
 	// checked has the parts of each file that were read and found intact; nil without TrackReads.
 	checked map[uint64]*checkedParts
@@ -150,6 +152,10 @@ func (s *Store) Get(index, userKey []byte) ([]byte, error) {
 	}
 	value, err := s.get(x, userKey)
 	if err != nil {
+		// A file that is not live is no damage by itself: TiKV deletes those of dropped ranges.
+		if _, live := s.manifest.Files[x.File]; live && s.OnDamage != nil && errs.Unreadable(err) {
+			s.OnDamage(err)
+		}
 		return nil, withKey(err, userKey)
 	}
 	return value, nil

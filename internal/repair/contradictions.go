@@ -16,15 +16,19 @@ import (
 
 // After the repair, while the stores are still fenced, the driver examines them one last time.
 
-// examineResult fails if the repaired stores contradict each other. It records that in the
-// journals, so that neither release nor status takes the repair for done.
-func (d *driver) examineResult(ctx context.Context) error {
-	if len(d.stores) < 2 {
-		return nil
+// examineResult fails if the repaired stores contradict each other, or have met a damaged file. It
+// records that in the journals, so that neither release nor status takes the repair for done.
+func (d *driver) examineResult(ctx context.Context) (err error) {
+	var found []string
+	if len(d.stores) > 1 {
+		d.options.Say("comparing the replicas")
+		if found, err = d.findContradictions(ctx); err != nil {
+			return err
+		}
 	}
-	d.options.Say("comparing the replicas")
-	found, err := d.findContradictions(ctx)
-	if err != nil {
+	if err := d.checkReads(ctx); errs.Unreadable(err) {
+		found = append(found, err.Error())
+	} else if err != nil || len(d.stores) == 1 {
 		return err
 	}
 	failure := ""

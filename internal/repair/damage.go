@@ -2,8 +2,11 @@ package repair
 
 import (
 	"context"
+	"errors"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -21,6 +24,9 @@ import (
 //
 // In the first attempt, mode.retriesOnDamage says that a second one is possible, and
 // mode.healsOnRetry that it would heal. A given or continued plan has no second attempt.
+//
+// Many readers go on after damage: a report, for example, just calls the replica unusable. So the
+// driver asks the stores with checkReads, before it writes and again before it lifts the fences.
 
 // checkDamageAtOpen fails if opening a store has shown damage with which this attempt cannot go on.
 func (d *driver) checkDamageAtOpen(s *clusterStore, opened *agent.Opened) error {
@@ -36,11 +42,36 @@ func (d *driver) checkDamageAtOpen(s *clusterStore, opened *agent.Opened) error 
 	return nil
 }
 
-// checkNoDamageMet fails if a store has met damage while it made its report, and a second attempt
-// is possible.
-func (d *driver) checkNoDamageMet(ctx context.Context, reports *report.Input) error {
-	if !d.mode.retriesOnDamage {
+// checkReads fails if a store has met a damaged file that the repair does not heal.
+func (d *driver) checkReads(ctx context.Context) error {
+	// If an earlier run has released a store, it is too late for anything but to finish.
+	if d.mode.fromFiles || slices.ContainsFunc(d.members, (*Participant).isReleased) {
 		return nil
+	}
+	unhealed := slices.DeleteFunc(slices.Clone(d.stores), func(s *clusterStore) bool {
+		if !d.mode.planIsFixed {
+			return false // the store knows whether it was searched
+		}
+		part := d.plan.Store(s.StoreID)
+		return part == nil || part.Heal
+	})
+	_, err := askEach(ctx, unhealed, d.storesAtOnce(), agent.CheckReads, rpc.Empty{})
+	if errs.Unreadable(err) {
+		return unhealedError{err}
+	}
+	return err
+}
+
+// unhealedError is the damage that checkReads has found.
+type unhealedError struct{ error }
+
+func (e unhealedError) Unwrap() error { return e.error }
+
+// checkNoDamageMet fails if a store has met damage while it made its report, and the attempt cannot
+// go on with it.
+func (d *driver) checkNoDamageMet(ctx context.Context, reports *report.Input) error {
+	if err := d.checkReads(ctx); err != nil || !d.mode.retriesOnDamage {
+		return err
 	}
 	tikvWouldStop := map[uint64]bool{} // by store id
 	for _, peer := range reports.Peers {
@@ -57,16 +88,6 @@ func (d *driver) checkNoDamageMet(ctx context.Context, reports *report.Input) er
 			}
 			return err
 		})
-}
-
-// checkNoDamageMetLate fails if a store has read past damage since its report. The guard would take
-// the rows of a bad block for rows that the plan deletes, although a second attempt can save them.
-func (d *driver) checkNoDamageMetLate(ctx context.Context) error {
-	// With neverSearches, such a read has failed by itself.
-	if !d.mode.healsOnRetry() || d.neverSearches() {
-		return nil
-	}
-	return d.checkNoDamageMet(ctx, new(report.Input))
 }
 
 // skippedSearch tells whether a store was not searched for damage.
@@ -87,12 +108,66 @@ func (d *driver) refusesDamage() bool {
 
 // damageRefusal returns the error with which reset refuses a damaged store.
 func (d *driver) damageRefusal() error {
-	s := d.damagedStore()
-	return &errs.Error{Class: errs.ErrCorrupt, Op: d.options.Command, Path: s.Dir(),
+	return &errs.Error{Class: errs.ErrCorrupt, Op: d.options.Command, Path: d.damagedStore().Dir(),
 		Err: d.options.damageMet,
 		Reason: "a rewind needs a store without damage; the preview omits the rows " +
-			"that cannot be read",
-		Advice: agent.WithoutStore(s.Dir(), s.StoreID, d.options.damageMet)}
+			"that cannot be read"}
+}
+
+// adviseOnDamage gives the next step to an error with which the run has refused damaged files.
+// Other errors pass unchanged.
+func (d *driver) adviseOnDamage(err error) error {
+	e, ok := errors.AsType[*errs.Error](err)
+	if !ok || !errors.Is(e.Class, errs.ErrCorrupt) || hasBetterAdvice(e) {
+		return err
+	}
+	_, isUnhealed := errors.AsType[unhealedError](err)
+	advised := *e
+	switch {
+	case d.mode.isReset && !d.hasBegun():
+		advised.Advice = hint.Say("recover repairs the damage, and then rewinds: %s",
+			d.recoverCommand())
+	case !isUnhealed:
+		return err
+	case d.hasBegun():
+		advised.Advice = hint.Say("%s; then: `check %D`", d.undoCommand(), d.dirs())
+	default:
+		advised.Advice = hint.Say("`check %D` names the damage and its repair", d.dirs())
+	}
+	return &advised
+}
+
+// hasBetterAdvice tells whether damage has a cure of its own: to mount the raft directory, to use a
+// newer tool, or to delete a record that does not decode.
+func hasBetterAdvice(err error) bool {
+	for e := (*errs.Error)(nil); errors.As(err, &e); err = e.Err {
+		isBadRecord := errors.Is(e.Class, errs.ErrMendable) && e.Key != nil
+		if isBadRecord || errors.Is(e, errs.ErrNoRaftDir) || errors.Is(e, errs.ErrUnsupported) {
+			return true
+		}
+	}
+	return false
+}
+
+// recoverCommand returns the recover that does the work of this reset.
+func (d *driver) recoverCommand() hint.Message {
+	o := &d.options
+	to := hint.Flag{Name: "to-ts", Value: o.Plan.ToTS.String()}
+	if o.Plan.Consistent {
+		to.Value = "consistent"
+	}
+	flags := append([]hint.Flag{to}, o.Typed...)
+	if file := o.DeletedRows.File; file != "" {
+		flags = append(flags, hint.Flag{Name: "deleted-rows", Value: file})
+	}
+	if o.DryRun {
+		flags = append(flags, hint.Flag{Name: "dry-run"})
+	}
+	command := hint.Say("`recover %D`", d.dirs())
+	for _, f := range slices.Backward(flags) {
+		command[0].Command = slices.Insert(command[0].Command, 1, f.Args()...)
+	}
+	return command
 }
 
 // damagedStore returns the store at which the first attempt has met damage.

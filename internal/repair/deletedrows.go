@@ -1,6 +1,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -143,15 +144,22 @@ func (d *driver) noteReceipt(path string, err error) error {
 	return nil
 }
 
-// saveDeletedRows writes the file that chooseRowsFile has chosen, if any.
-func (d *driver) saveDeletedRows() error {
+// saveDeletedRows writes the file that chooseRowsFile has chosen, if any. If that meets a damaged
+// file, it fails, and leaves no file in the way of the next repair.
+func (d *driver) saveDeletedRows(ctx context.Context) error {
 	if d.rowsFile == nil {
 		return nil
 	}
-	announced := d.plan.DeletedRows
+	announced, write := d.plan.DeletedRows, d.rowsFile.Write
+	var damage error
+	d.rowsFile.Write = func(w io.Writer) error {
+		err := write(w)
+		damage = d.checkReads(ctx)
+		return cmp.Or(damage, err)
+	}
 	d.options.Step("saving the deleted rows")
-	if err := d.noteReceipt(d.rowsFile.Save()); err != nil {
-		return err
+	if err := d.noteReceipt(d.rowsFile.Save()); damage != nil || err != nil {
+		return cmp.Or(damage, err)
 	}
 	d.result.DeletedRows.Saved = d.plan.DeletedRows != ""
 	if d.plan.DeletedRows != announced {

@@ -18,6 +18,7 @@
 package repair
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -133,7 +134,7 @@ func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*Clust
 	state, err := Run(ctx, run, d.planAll)
 	d.show()
 	d.finish(state)
-	err = d.explainStop(ctx, err)
+	err = d.explainStop(ctx, d.adviseOnDamage(err))
 	if d.result.Plan == nil {
 		return nil, err
 	}
@@ -151,6 +152,11 @@ func (d *driver) planAll(ctx context.Context, run *Options) ([]*Participant, err
 		d.attempt = attempt{result: &ClusterResult{Stores: []*agent.Result{}}}
 		run.Refused = nil
 		err := d.runAttempt(ctx, run)
+		if err == nil || errors.Is(err, errAgain) {
+			// A store may have read past damage since its report. The guard would then take the
+			// rows of a bad block for rows that the plan deletes.
+			err = cmp.Or(d.checkNoDamageMet(ctx, new(report.Input)), err)
+		}
 		metDamage := errors.Is(err, agent.ErrDamageMet) || errs.Unreadable(err)
 		if metDamage && d.mode.retriesOnDamage {
 			d.options.Say("a store is damaged: reading all files")
@@ -202,10 +208,7 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 	if err := d.limitRehearsal(d.bytesToGuard); err != nil {
 		return err
 	}
-	if err := d.prepare(ctx, run); err != nil {
-		return err
-	}
-	return d.checkNoDamageMetLate(ctx)
+	return d.prepare(ctx, run)
 }
 
 // examineAndResetPD compares the repaired stores, and then sets PD's region-meta aside. Run calls

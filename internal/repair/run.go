@@ -32,7 +32,7 @@ type Options struct {
 	OnlyFence bool
 
 	// beforeFence is called when nothing else keeps the run from writing; may be nil.
-	beforeFence func() error
+	beforeFence func(context.Context) error
 	// beforeCommit is called when all stores are fenced; may be nil.
 	beforeCommit func(context.Context) error
 	// rehearses ends the run after "refuse". Cluster sets it for a Rehearsal.
@@ -144,7 +144,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 		return endWith(commit.StateDryRun, err)
 	}
 	if o.beforeFence != nil {
-		if err := o.beforeFence(); err != nil {
+		if err := o.beforeFence(ctx); err != nil {
 			return "", err
 		}
 	}

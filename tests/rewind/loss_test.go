@@ -82,8 +82,7 @@ func TestRowLossIsRefused(t *testing.T) {
 	}
 }
 
-// A value that a reader at T needs and that is damaged or gone is found before anything is written.
-// The number is exact: rows behind the damage are read.
+// A value that a reader at T needs and that is gone is found before anything is written.
 func TestUnreadableRowsAreNamed(t *testing.T) {
 	const name = "single-levels"
 	at := named(t, name)[2]
@@ -98,26 +97,30 @@ func TestUnreadableRowsAreNamed(t *testing.T) {
 		}
 	}
 	sh.apply(t, gone)
-	damaged := fixtures.Mem(t, name)
-	for what, c := range map[string]struct {
-		mem  *vfs.MemFS
-		rows int
-	}{
-		"missing": {gone, lost}, "damaged": {damaged, damageValues(t, damaged, at)},
-	} {
-		want := fmt.Sprintf("unreadable-rows: the values of %d rows at T cannot be read", c.rows)
-		_, err := tryReset(fixtures.Disk(c.mem), dataDir, to(at))
-		if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%s: %v\nwant: %s", what, err, want)
+	want := fmt.Sprintf("unreadable-rows: the values of %d rows at T cannot be read", lost)
+	_, err := tryReset(fixtures.Disk(gone), dataDir, to(at))
+	if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), want) {
+		t.Errorf("%v\nwant: %s", err, want)
+	}
+	quick := to(at)
+	quick.Quick = true
+	for _, o := range []resets.Options{quick, forced(to(at), "unreadable-rows")} {
+		if res := reset(t, fixtures.Disk(fixtures.Clone(t, gone)), dataDir,
+			o); res.State != commit.StateDone {
+			t.Errorf("%+v", res)
 		}
-		quick := to(at)
-		quick.Quick = true
-		for _, o := range []resets.Options{quick, forced(to(at), "unreadable-rows")} {
-			if res := reset(t, fixtures.Disk(fixtures.Clone(t, c.mem)), dataDir,
-				o); res.State != commit.StateDone {
-				t.Errorf("%s: %+v", what, res)
-			}
-		}
+	}
+}
+
+// No flag accepts a damaged file, because the rewind would leave it in the store.
+func TestDamagedValuesAreRefused(t *testing.T) {
+	const name = "single-levels"
+	at := named(t, name)[2]
+	mem := fixtures.Mem(t, name)
+	damageValues(t, mem, at)
+	_, err := tryReset(fixtures.Disk(mem), dataDir, forced(to(at), "unreadable-rows"))
+	if !errors.Is(err, errs.ErrCorrupt) || !strings.Contains(errs.Next(err), "recover --to-ts") {
+		t.Errorf("%v\nnext: %s", err, errs.Next(err))
 	}
 }
 
@@ -140,15 +143,10 @@ func TestResumeFindsUnreadableRows(t *testing.T) {
 	if !errors.Is(err, errs.ErrInterrupted) || res.State != commit.StateUnfinished {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	want := fmt.Sprintf("unreadable-rows: the values of %d rows", damageValues(t, mem, at))
-	res, err = tryReset(fs, dataDir, to(at))
-	if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), want) ||
-		res.State != commit.StateRefused {
-		t.Errorf("%+v, %v\nwant: %s", res, err, want)
-	}
-	res = reset(t, fs, dataDir, forced(to(at), "unreadable-rows"))
-	if res.State != commit.StateDone {
-		t.Errorf("accepted: %+v", res)
+	damageValues(t, mem, at)
+	_, err = tryReset(fs, dataDir, forced(to(at), "unreadable-rows"))
+	if !errors.Is(err, errs.ErrCorrupt) || !strings.Contains(errs.Next(err), "undo "+dataDir) {
+		t.Errorf("%v\nnext: %s", err, errs.Next(err))
 	}
 }
 

@@ -185,8 +185,12 @@ func (b *Batches) decodeNext(blockEnded bool) bool {
 			return false
 		}
 	}
+	from := b.off
 	if ok := b.decode(); !ok {
 		return false
+	}
+	if b.r.o.Skip == nil {
+		return b.r.o.OnDamage == nil || b.checkPlausible(from)
 	}
 	// If the reader skips damaged blocks, vet checks the entire block before the caller sees any of
 	// its records.

@@ -18,6 +18,7 @@ type Gap struct {
 // returns false, and reports nothing, if there is no Skip or if err does not mean that the block is
 // unreadable.
 func (r *Reader) trySkipBlock(i int, err error) bool {
+	r.noteDamage(err)
 	if r.o.Skip == nil || !errs.Unreadable(err) {
 		return false
 	}
@@ -27,6 +28,13 @@ func (r *Reader) trySkipBlock(i int, err error) bool {
 	}
 	r.o.Skip(g)
 	return true
+}
+
+// noteDamage passes err to ReaderOptions.OnDamage, if it means that a block is unreadable.
+func (r *Reader) noteDamage(err error) {
+	if r.o.OnDamage != nil && errs.Unreadable(err) {
+		r.o.OnDamage(err)
+	}
 }
 
 // newLostReader returns an empty reader in place of a table that cannot be opened, and reports all

@@ -113,6 +113,7 @@ func (r *Reader) aboveSeparator(key []byte, i int) bool {
 }
 
 func (it *iter) fail(err error) bool {
+	it.r.noteDamage(err)
 	it.err, it.valid = err, false
 	return false
 }

@@ -25,7 +25,7 @@ type ReaderOptions struct {
 	// the property of the file counts.
 	LargestSeq uint64
 	// Smallest and Largest are the user keys of the boundaries in the MANIFEST; nil: unknown. With
-	// Skip, a block is damaged if it has a record outside of them, or above LargestSeq.
+	// Skip or OnDamage, a block is damaged if it has a record outside of them, or above LargestSeq.
 	Smallest, Largest []byte
 	// IsForeign tells by the properties that the file is not the table of the MANIFEST; it may be
 	// nil. Such a file is corrupt, and none of its records is salvaged.
@@ -38,6 +38,9 @@ type ReaderOptions struct {
 	// nil, damage is an error.
 	// Several goroutines may call Skip.
 	Skip func(Gap)
+	// OnDamage gets the error of each data block that cannot be read, with or without Skip. It may
+	// be nil. Several goroutines may call it.
+	OnDamage func(error)
 	// Lower and Upper bound the user keys of the records that iterators and batches return; nil is
 	// open. Range tombstones are not cut to these bounds.
 	Lower, Upper []byte

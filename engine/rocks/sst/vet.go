@@ -16,7 +16,8 @@ import (
 //
 // Only a reader that skips damaged blocks (ReaderOptions.Skip) vets. It does so before it returns
 // the first record of a block, and skips the entire block after a fault. Otherwise a scan could
-// stop at the bad entry, while a seek finds the records after it.
+// stop at the bad entry, while a seek finds the records after it. With only ReaderOptions.OnDamage,
+// Batches checks just the entries that it decodes anyway.
 //
 // Batches is the decoder. A batch is the records that it has decoded at once (recs): an entire
 // block, or a part of one.
@@ -72,14 +73,11 @@ func (r *Reader) vet(i int, block block) error {
 // vet is Reader.vet for the block of the batch. If the batch has the entire block, it does not
 // decode the block again. On a fault it sets b.err and returns false.
 func (b *Batches) vet() bool {
-	switch {
-	case !b.entireBlock:
+	const blockStart = 0
+	if !b.entireBlock {
 		b.err = b.r.vet(b.blk, b.block)
-	case b.r.o.Skip != nil:
-		const blockStart = 0
-		if ok := b.checkPlausible(blockStart); ok {
-			b.r.vetted.add(b.blk)
-		}
+	} else if ok := b.checkPlausible(blockStart); ok {
+		b.r.vetted.add(b.blk)
 	}
 	return b.err == nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -33,7 +34,7 @@ import (
 //
 // Job.Reading says how much Salvage reads. With ReadAll, it searches all files. With ReadQuick, it
 // searches only if the store has already shown damage; MetDamage tells whether later reads have met
-// any. With ReadStrict, damage is an error.
+// any. With ReadStrict, damage is an error, and CheckReads finds it even if its reader has gone on.
 
 // openedStore is a store that is open for a plan.
 type openedStore struct {
@@ -48,6 +49,11 @@ type openedStore struct {
 	possible []uint64
 	// unread is true if salvage has skipped the search for damage in the SSTs.
 	unread bool
+	// searched is true if salvage has made that search.
+	searched bool
+	// firstDamage is the first error with which a read has met a damaged file. It stays nil with
+	// ReadAll.
+	firstDamage atomic.Pointer[error]
 }
 
 // openAny opens a store through the function open. It accepts a damaged store, unless how is
@@ -56,20 +62,23 @@ func openAny(so scan.Options, how Reading,
 	open func(scan.Options) (*scan.Store, error)) (*openedStore, error) {
 	// Remember where compacted raft log entries are: they may give lost records back.
 	so.History = how == ReadAll
-	var s *scan.Store
+	s := new(openedStore)
+	if how != ReadAll {
+		so.OnDamage = func(err error) { s.firstDamage.CompareAndSwap(nil, &err) }
+	}
 	var err error
 	if how == ReadStrict {
-		s, err = open(so)
+		s.Store, err = open(so)
 	} else {
-		s, err = commit.OpenDamaged(so, open)
+		s.Store, err = commit.OpenDamaged(so, open)
 	}
 	if err != nil {
 		return nil, err
 	}
-	if err := refuseUnsupported(s); err != nil {
+	if err := refuseUnsupported(s.Store); err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	return &openedStore{Store: s}, nil
+	return s, nil
 }
 
 // refuseUnsupported fails if the store has shown a format that this tool does not understand. To go
@@ -88,7 +97,8 @@ func refuseUnsupported(s *scan.Store) error {
 // heals a store with tablets (partitioned-raft-kv).
 func (s *openedStore) salvage(threads int, how Reading, mend *plan.Mend) (err error) {
 	s.unread = how != ReadAll && !s.showsDamage()
-	if !s.unread && !s.Layout.Tablets {
+	s.searched = !s.unread
+	if s.searched && !s.Layout.Tablets {
 		s.heal, err = salvage.All(s.Store, threads, mend)
 	}
 	s.problems = collect.StoreProblems(s.Store)
@@ -100,7 +110,8 @@ func (s *openedStore) hasMetDamage() bool { return s.unread && s.showsDamage() }
 
 // showsDamage tells whether all that was read so far has shown any damage.
 func (s *openedStore) showsDamage() bool {
-	return len(s.Damage()) > 0 || slices.ContainsFunc(s.Databases(), (*rocks.DB).HasSalvaged)
+	return s.firstDamage.Load() != nil || len(s.Damage()) > 0 ||
+		slices.ContainsFunc(s.Databases(), (*rocks.DB).HasSalvaged)
 }
 
 // Opened is the state of an opened store.
@@ -244,6 +255,18 @@ func (a *agent) hasMetDamage(_ context.Context, s Suspicion) (bool, error) {
 		return true, nil
 	}
 	return behind || a.opened.hasMetDamage(), a.explainStop(err)
+}
+
+// CheckReads fails if any read since Open has met a damaged file, and Salvage has not searched the
+// store. Nothing in the plan then mends that file.
+var CheckReads = rpc.New("store/check-reads", (*agent).checkReads)
+
+func (a *agent) checkReads(context.Context, rpc.Empty) (rpc.Empty, error) {
+	met := a.opened.firstDamage.Load()
+	if met == nil || a.opened.searched {
+		return rpc.Empty{}, nil
+	}
+	return rpc.Empty{}, *met
 }
 
 // Examine enables the calls of package compare on this store, so that its replicas can be compared
