@@ -104,3 +104,5 @@ func TestApplyRefusesDamageThatItMeets(t *testing.T) {
 		t.Errorf("no check is printed:\n%s", said)
 	}
 }
+
+func TestSeedOfAWrongSequenceThatResetMeets(t *testing.T) { simulatePinned(t, "young:2819/2") }

@@ -226,6 +226,7 @@ func (p *person) repairAtOnce() screen {
 	if s.killed {
 		s = p.goOnAfterKill(before, append(args, "--yes"))
 	}
+	p.judgeUnsearched(args, s)
 	if s.status == 0 && !s.killed {
 		p.repairs = append(p.repairs, doneRepair{end: s, readAll: p.readsAll(),
 			statement: p.repeatAsDryRun(before, args, s)})
