@@ -47,18 +47,23 @@ func (c *Cluster) Arguments(ctx context.Context) (Arguments, error) {
 }
 
 // chooseMembers returns the members for the --pd of a command. It fails if the command needs one
-// that is empty: its disk may just not be mounted, and only the operator can tell.
+// that is empty: its disk may just not be mounted, and only the operator can tell. It skips the
+// members that resume has emptied, unless there is no other.
 func (c *Cluster) chooseMembers(ctx context.Context) (deploy.Nodes, error) {
 	if c.request.wantsStoppedPD() {
 		return c.findMembers(ctx, c.Remaining(deploy.PD), resume.MemberStopped), nil
 	}
-	if empty := c.findMembers(ctx, c.pdFlagNodes, resume.MemberEmpty); len(empty) > 0 {
+	members := c.pdFlagNodes.Where(func(n deploy.Node) bool { return !c.Sight(n).IsRetired() })
+	if len(members) == 0 {
+		members = c.pdFlagNodes
+	}
+	if empty := c.findMembers(ctx, members, resume.MemberEmpty); len(empty) > 0 {
 		return nil, &errs.Error{Class: errs.ErrNotStore, Op: "read PD",
 			Path: strings.Join(empty.Dirs(), ", "), Reason: "there is no cluster data",
 			Advice: hint.Say("mount the disks; only if they are permanently lost, add: "+
 				"`--without %s`", strings.Join(empty.IDs(), ","))}
 	}
-	return c.pdFlagNodes, nil
+	return members, nil
 }
 
 // wantsStoppedPD tells whether the command has no --pd and can do without it, but makes use of a

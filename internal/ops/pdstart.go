@@ -1,6 +1,7 @@
 package ops
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -51,6 +52,8 @@ type PDStart struct {
 	revival    *restart.Revival
 	soleMember deploy.Node
 	toRetire   deploy.Nodes
+	// retired are the members that an earlier run has retired.
+	retired deploy.Nodes
 	// moved is set by ReadStoppedMembers: the members cannot find each other at their addresses.
 	moved bool
 }
@@ -68,10 +71,16 @@ func (c *Cluster) NewPDStart(ctx context.Context) *PDStart {
 	}
 	p.members = c.askMembers(ctx, c.unexcludedMembers())
 	for _, n := range c.Remaining(deploy.PD) {
-		if state := p.members[n].State; state.Lost() {
+		state := p.members[n].State
+		switch {
+		case !state.Lost():
+			continue
+		case c.Sight(n).IsRetired():
+			p.retired = append(p.retired, n)
+		default:
 			c.env.Say("left out: %s, whose directory is %s", n.ID(), state)
-			c.LeftOut = append(c.LeftOut, n)
 		}
+		c.LeftOut = append(c.LeftOut, n)
 	}
 	if len(c.Remaining(deploy.PD)) == 0 { // an interrupted run may have made a new PD
 		p.readmitMembers()
@@ -130,11 +139,12 @@ func (p *PDStart) LeftToDo() (steps []restart.Step) {
 	if c.Capabilities().JoinsMembers {
 		return c.LeftToDo(c.LeftOut)
 	}
-	for _, n := range p.toRetire {
+	rejoining := slices.Concat(p.retired.Among(c.LeftOut), p.toRetire)
+	for _, n := range rejoining {
 		const hasFiles = false
-		steps = append(steps, c.Rejoin(n, p.soleMember, hasFiles))
+		steps = append(steps, c.Rejoin(n, cmp.Or(p.soleMember, c.FirstMember()), hasFiles))
 	}
-	return append(steps, c.LeftToDo(c.LeftOut.Without(p.toRetire))...)
+	return append(steps, c.LeftToDo(c.LeftOut.Without(rejoining))...)
 }
 
 // Choose selects the member on which the revival r will run, and returns its directory and its URL.

@@ -94,6 +94,10 @@ type Sight struct {
 	HasReplicas bool
 }
 
+// IsRetired tells whether resume has emptied the directory of a member, which has yet to join PD
+// again. Its disk is mounted, because the old files are there.
+func (s Sight) IsRetired() bool { return s.Empty && len(s.BeforeRevivals) > 0 }
+
 // State returns the state of a node of which nothing else is known.
 func (s Sight) State() State {
 	switch {
