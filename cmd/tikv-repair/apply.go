@@ -212,10 +212,11 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 			}
 		}
 	}
+	refusal := a.checkReleased(ctx, names)
 	if a.JSON {
-		return a.PrintJSON(out)
-	} else if !released {
-		return nil
+		return cmp.Or(a.PrintJSON(out), refusal)
+	} else if !released || refusal != nil {
+		return refusal
 	}
 	d := a.screenAfterPlan("release").Transactions(p)
 	if len(dirs) < len(p.Stores) {
@@ -223,7 +224,8 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	} else {
 		d.Title("All stores of the plan are released. Now:")
 	}
-	d.Append(a.afterRepairDoc(plan.RestartOf(p), summarize.Plan(p), names, "--plan", planFile))
+	d.Append(a.afterRepairDoc(plan.RestartOf(p), summarize.Plan(p), names,
+		resumeArgs(p, planFile, names, len(paths) > len(names))...))
 	return a.PrintDoc(d)
 }
 

@@ -98,7 +98,7 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 			// needed.
 			if p.Busy() <= 1 {
 				return a.afterRepairDoc(plan.RestartOf(p), r.LossSummary, slices.Concat(o.pd, dirs),
-					"--plan", o.plan)
+					resumeArgs(p, o.plan, dirs, o.out != "")...)
 			}
 			d := new(term.Doc)
 			d.Next("TiKV cannot start until you run: `release --plan %F %D`", o.plan, dirs)

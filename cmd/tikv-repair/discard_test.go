@@ -2,9 +2,12 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -139,8 +142,11 @@ func TestResumeAfterEarlyDiscard(t *testing.T) {
 // playStart changes the stores as a start of TiKV does for the journals.
 func playStart(t *testing.T, disk *vfs.MemFS, stores string) {
 	for _, dir := range strings.Fields(stores) {
-		if err := fsys.WriteFileSync(memfs.New(disk), dir+"/db/CURRENT",
-			[]byte("MANIFEST-000999\n"), ""); err != nil {
+		fs, db := memfs.New(disk), dir+"/db/"
+		old := strings.TrimSpace(string(must(fsys.ReadFile(fs, db+"CURRENT", fsys.LargeFile))))
+		next := fmt.Sprintf("MANIFEST-%06d", must(strconv.Atoi(old[len("MANIFEST-"):]))+1)
+		if err := errors.Join(disk.Rename(db+old, db+next),
+			fsys.WriteFileSync(fs, db+"CURRENT", []byte(next+"\n"), "")); err != nil {
 			t.Fatal(err)
 		}
 	}

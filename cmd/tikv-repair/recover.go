@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
+	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
@@ -84,6 +85,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err != nil {
 		return err
 	}
+	o.pd = a.withoutRetired(cmd.Context(), o.pd)
 	planner, pdReports, err := a.buildPlanOptions(command, o)
 	if err != nil {
 		return err
@@ -161,7 +163,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		}
 		d := screen.ClusterEnd(r, func() *term.Doc {
 			return a.afterRepairDoc(r.Restart, r.LossSummary, slices.Concat(o.pd, dirs),
-				r.Stores[0].Dir)
+				dirs...)
 		})
 		if r.State == commit.StateUnchanged && !r.DoneBefore { // any other result has steps
 			d = warnOfMove(a.findLocationOrWarn(slices.Concat(o.pd, dirs)), d)
@@ -172,6 +174,19 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		}
 		return d
 	})
+}
+
+// withoutRetired leaves out the members of PD that resume has emptied, unless there is no other.
+func (a *app) withoutRetired(ctx context.Context, members []string) []string {
+	if len(members) < 2 || a.deployed != nil { // a deployment has chosen its members
+		return members
+	}
+	place, _ := a.FindLocation(ctx, members) // the repair meets the same error
+	others := place.Names(func(d relocation.Dir) bool { return !d.IsMember() || !d.Member.IsRetired })
+	if len(others) == 0 {
+		return members
+	}
+	return others
 }
 
 // findObstaclesToStart keeps "Nothing to do" from being the last word if the cluster would not

@@ -96,15 +96,14 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	if o.Plan != "" {
 		given = slices.DeleteFunc(given,
 			func(s term.Store) bool { return s.Err != nil || !a.isDir(s) })
-		var dirs []string
 		for _, s := range given {
-			dirs = append(dirs, s.Name)
+			o.ResultDirs = append(o.ResultDirs, s.Name)
 		}
-		place, err := a.FindLocation(cmd.Context(), dirs)
+		place, err := a.FindLocation(cmd.Context(), o.ResultDirs)
 		if err != nil {
 			return err
 		}
-		o.ResultDirs = resume.NewStart(dirs, place).Dirs
+		o.ResultDirs = place.Names(func(d relocation.Dir) bool { return !d.IsMember() })
 	}
 	if o.Cluster, err = a.refuseIfMixed(cmd.Context(), "resume", given, nil); err != nil {
 		return err
@@ -121,7 +120,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	}
 	// Give package resume its access to the clock, the hosts and the terminal.
 	o.Now, o.Sleep, o.Say = a.Now, resume.Sleep, a.Say
-	o.Reach, o.Cache = a.StepsDirs, a.CacheDir
+	o.Reach, o.Cache, o.Deployment = a.StepsDirs, a.CacheDir, a.ClosingNotes().Deployment
 	o.ReadResults = func(path string, p *plan.Plan) ([]*agent.Result, error) {
 		at, err := a.Reach([]string{path})
 		if err != nil {
@@ -129,7 +128,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		}
 		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), agent.PlanFile{Plan: p})
 	}
-	o.Clear = a.newClear(*listFlag(cmd, "force"))
+	o.Gate = a.newGate(*listFlag(cmd, "force"))
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
@@ -202,21 +201,19 @@ func resumeDoc(r *resume.Result) *term.Doc {
 	return d
 }
 
-// newClear returns resume.Options.Clear, which checks the directories only once. forced are the
-// values of --force.
-func (a *app) newClear(forced []string) func(context.Context, resume.Start) (resume.Clearance,
-	error) {
-	var passed *resume.Clearance
-	return func(ctx context.Context, s resume.Start) (resume.Clearance, error) {
-		if passed != nil {
-			return *passed, nil
-		}
-		cleared, err := a.ClearStart(ctx, s, slices.Concat(forced, s.Accepted))
-		if err == nil {
-			passed = &cleared
-		}
-		return cleared, err
-	}
+// newGate returns the check before the start of stores. forced are the values of --force.
+func (a *app) newGate(forced []string) *resume.Gate {
+	hasChecked := false
+	return &resume.Gate{Reach: a.StepsDirs,
+		Check: func(ctx context.Context, s resume.Start) (resume.Clearance, error) {
+			if hasChecked { // a proxy may have cut the links while they were idle
+				if err := a.Disconnect(); err != nil {
+					return resume.Clearance{}, err
+				}
+			}
+			hasChecked = true
+			return a.ClearStart(ctx, s, slices.Concat(forced, s.Accepted))
+		}}
 }
 
 // releaseFlag is a flag with a release of TiKV. It holds the bare number; empty means none.

@@ -30,7 +30,7 @@ func TestContinuedResumeChecksTheStoresAgain(t *testing.T) {
 		"panic-mark": func(dirs []string) {
 			writeFile(t, filepath.Join(dirs[0], "panic_mark_file"), nil)
 		},
-		"store-absent": func(dirs []string) { // nothing is left that names the repair
+		"stores-unfit": func(dirs []string) { // nothing is left that names the repair
 			status, out := runApp(t, append([]string{"undo", "--yes"}, dirs...)...)
 			if status != 0 {
 				t.Fatal(status, out)

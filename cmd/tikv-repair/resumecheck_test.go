@@ -30,7 +30,7 @@ func TestResumeRefusesSnapshotsOfDifferentMoments(t *testing.T) {
 	fs, resume := memfs.New(w.mem), "resume --isolate --pd-url "+silentURL()+" /pd"+threeStores
 	before := fixtures.Tree(t, fs, "/pd", "")
 	const repair = "recover --to-ts consistent --pd /pd" + threeStores
-	w.run(1, resume+" --yes", "stores-unfit", repair, "nothing was changed", "!loss: none",
+	w.run(1, resume+" --yes", "stores-unfit", repair, "no store was changed", "!loss: none",
 		"!--yes /")
 	w.run(1, resume+" --yes --json", "stores-unfit", repair)
 	w.run(1, resume+" --yes --force=disk-full", "stores-unfit")

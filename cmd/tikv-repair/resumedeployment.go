@@ -120,13 +120,11 @@ type holdEnding struct {
 }
 
 // endHold lets held servers start, after a confirmation. It sends no request to PD. It refuses like
-// any other start, unless an earlier resume has passed that check.
+// any other start.
 func (a *app) endHold(ctx context.Context, o resume.Options, yes bool) (*resume.Result, error) {
 	s := resume.NewStart(o.Dirs, o.Location)
-	if a.deployed.State().Resume == nil && len(s.Dirs) > 0 {
-		if _, err := o.Clear(ctx, s); err != nil {
-			return nil, err
-		}
+	if _, err := o.Gate.Clear(ctx, s); err != nil {
+		return nil, err
 	}
 	ending := a.prepareHoldEnding()
 	if a.deployed.HasBan(ops.NoTiDB) && ending.change.Do == nil { // only clients are held
@@ -138,6 +136,9 @@ func (a *app) endHold(ctx context.Context, o resume.Options, yes bool) (*resume.
 		return ending.result, nil
 	}
 	if err := a.confirm("resume", "Let these servers start?", yes); err != nil {
+		return nil, err
+	}
+	if _, err := o.Gate.Clear(ctx, s); err != nil { // the answer may have taken hours
 		return nil, err
 	}
 	if err := ending.change.Run(ctx); err != nil {

@@ -1,12 +1,17 @@
 package main
 
 import (
+	"context"
+	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -57,6 +62,28 @@ func (a *app) afterRepairDoc(in restart.Input, lost *loss.Summary, dirs []string
 	return render.RestartDoc(append(steps, restart.Step{
 		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
 		Run:  hint.Say("`resume %D`", a.deployed.Remaining(deploy.TiKV).Dirs())}))
+}
+
+// resumeArgs returns the arguments of resume after apply or release. With all stores of the plan,
+// resume needs no plan, and checks each store. Otherwise it will run on another machine. That also
+// holds for the only store of a plan, if its result travels in a file.
+func resumeArgs(p *plan.Plan, planFile string, stores []string, hasResultFile bool) []string {
+	if len(stores) < len(p.Stores) || len(stores) == 1 && hasResultFile {
+		return []string{"--plan", planFile}
+	}
+	return stores
+}
+
+// checkReleased refuses the start of released stores that check rejects. In a fleet, resume cannot
+// reach the stores, so this is the last look at them. The fences are gone by then, because no
+// repair can work behind them.
+func (a *app) checkReleased(ctx context.Context, stores []string) error {
+	_, err := a.ClearStart(ctx, resume.Start{Dirs: stores, HasClusterRepair: true}, nil)
+	if !errors.Is(err, errs.ErrProblems) {
+		return err
+	}
+	return &errs.Error{Class: errs.ErrProblems, Op: "release", Advice: errs.Advice(err),
+		Reason: "the fences are removed, but TiKV must not start: " + errs.Reason(err)}
 }
 
 // afterStoreRepairDoc returns the result of a command that has worked on one store.

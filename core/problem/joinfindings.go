@@ -56,11 +56,14 @@ type StoresUnfit struct {
 	Repaired bool `json:"repaired,omitempty"`
 	// Kept: a repair of the cluster has just kept the commits after Since.
 	Kept bool `json:"commits_kept,omitempty"`
+	// Unrepaired are the directories that have lost the finished repair RepairID.
+	Unrepaired []string `json:"unrepaired_dirs,omitempty"`
+	RepairID   string   `json:"missing_repair,omitempty"`
 }
 
 func (*StoresUnfit) Name() string { return "stores-unfit" }
 func (p *StoresUnfit) Severity() Severity {
-	if p.Since != "" && !p.Kept || p.Regions > 0 && !p.Repaired {
+	if p.Since != "" && !p.Kept || p.Regions > 0 && !p.Repaired || len(p.Unrepaired) > 0 {
 		return Error
 	}
 	return Warning

@@ -3,7 +3,6 @@ package real
 import (
 	"maps"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -75,8 +74,7 @@ func (c *cluster) staysDown(state string) {
 	kill(c.pd)
 }
 
-// resume is killed when PD is halted, and TiKV starts. The operator comes back without the state
-// file, as in another working directory, and follows status.
+// resume is killed when PD is halted, and TiKV starts. The operator comes back, and follows status.
 func TestResumeIsKilled(t *testing.T) {
 	c := newBank(t, fiveStores)
 	c.lose(2, 3, 4)
@@ -93,8 +91,6 @@ func TestResumeIsKilled(t *testing.T) {
 	if maps.Equal(c.scheduleLimits(), c.limits) {
 		t.Fatal("the scenario needs a halted PD")
 	}
-	states, _ := filepath.Glob(c.path("resume-*.json"))
-	check(t, os.Remove(states[0]))
 
 	status := append([]string{"status"}, c.dirs()...)
 	out := c.run(0, status...)

@@ -21,10 +21,11 @@ import (
 // forced are the problems that the operator accepts. It leaves no directory locked.
 func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (resume.Clearance,
 	error) {
-	c := a.prepareCheck(s.Dirs, datadir.CheckArgs{})
+	c := a.prepareCheck(s.Dirs, datadir.CheckArgs{Running: s.Running})
+	c.IsBeforeStart, c.Resumed = true, s.Repair
 	a.estimateReading(ctx, c)
 	// A repair has examined the stores itself. Hours of reading would cost more than they can find.
-	c.Quick = s.HasClusterRepair || !c.IsCluster() || c.ReadTime > c.LongRead
+	c.Quick = s.HasClusterRepair || !c.IsCluster() || c.ReadTime > c.LongRead || s.Running != nil
 	c.options.Quick, c.ReadTime, c.LongRead = c.Quick, 0, 0
 	c.silent = true
 	// The suggested repair must not inherit flags such as --yes.
@@ -37,21 +38,26 @@ func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (
 	if err != nil {
 		return resume.Clearance{}, err
 	}
-	var cleared resume.Clearance
-	// A server that runs has started already. resume has its own rules for that.
-	if !errors.Is(c.failures.firstErr, errs.ErrInUse) {
-		cleared.AllowsPlainStart = v.AllowsStart()
-		var refused []string
-		for _, name := range listObjections(v.Objection, s) {
-			if slices.Contains(forced, name) {
-				cleared.Accepted = append(cleared.Accepted, name)
-			} else {
-				refused = append(refused, name)
-			}
+	switch err := c.failures.firstErr; {
+	case errors.Is(err, errs.ErrInUse):
+		return resume.Clearance{}, err
+	case s.Repair.ID != "" && c.LastRepair.Mixed():
+		return resume.Clearance{}, recommend.RefuseMixed("resume", c.LastRepair)
+	}
+	cleared := resume.Clearance{AllowsPlainStart: v.AllowsStart()}
+	for _, store := range v.Stores {
+		cleared.Stores = append(cleared.Stores, store.StoreID)
+	}
+	var refused []string
+	for _, name := range listObjections(v.Objection, s) {
+		if slices.Contains(forced, name) {
+			cleared.Accepted = append(cleared.Accepted, name)
+		} else {
+			refused = append(refused, name)
 		}
-		if refused != nil {
-			return cleared, a.refuseStart(c, v, refused)
-		}
+	}
+	if refused != nil {
+		return cleared, a.refuseStart(c, v, refused)
 	}
 	return cleared, a.Disconnect() // the far ends keep their stores locked
 }
@@ -99,13 +105,15 @@ func (a *App) refuseStart(c *checkRun, v *recommend.Verdict, names []string) err
 	if n := len(v.Next.Choices); n > 0 && !v.Next.DeclaresLost &&
 		v.Next.Choices[n-1].Advice != nil {
 		next = hint.Say("repair the stores first: %s", v.Next.Choices[n-1].Advice)
+	} else if n == 0 && v.Next.Command != nil && !v.Next.DeclaresLost {
+		next = v.Next.Instruction()
 	}
 	reason := "check rejects this start: " + strings.Join(names, ", ")
 	if err := c.failures.firstErr; err != nil {
 		reason += "; " + err.Error()
 	}
 	return &errs.Error{Class: errs.ErrProblems, Op: "resume",
-		Reason: reason + "; nothing was changed or started",
+		Reason: reason + "; no store was changed or started",
 		Advice: hint.Say("%s; ONLY to start in spite of that: `--force=%s`", next,
 			strings.Join(names, ","))}
 }

@@ -167,7 +167,7 @@ func (c *recommender) maySuggestRecover(sound bool) bool {
 		return false // the operator must deal with that first
 	case c.findUnsupported() != nil, sound && c.isNarrowCheck():
 		return false
-	case sound && c.awaitsResume():
+	case sound && c.awaitsResume(), c.unrepaired != nil:
 		return false // the operator has chosen a repair already
 	case slices.ContainsFunc(c.Stores, func(s *check.CheckResult) bool { return s.Tablets }),
 		slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.StoreTwice]):

@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
@@ -26,6 +27,10 @@ type Request struct {
 	// These are the flags --quick, --checksums, --look-in and --for.
 	Quick, Checksums, HasLookIn bool
 	Release                     string
+	// IsBeforeStart: the check is about the start of the stopped stores, and not about those that
+	// run already. Resumed is then the repair that they must have; zero if only their journals tell.
+	IsBeforeStart bool
+	Resumed       resume.Repair
 	// IsEarly marks the quick check that gives the early advice of a long one.
 	IsEarly bool
 	// ReadTime estimates how long it takes to read all stores. If recover would read for longer

@@ -18,8 +18,8 @@ import (
 func (c *recommender) next() NextAction { return c.unshareFirst(c.chooseNext()) }
 
 // chooseNext returns the step of the first rule that has an answer: an unfinished repair, an
-// unknown format, unseen parts of the cluster, no data, PD, running stores, recover, a start
-// without a repair, and finally the advice of the errors themselves.
+// unknown format, a lost repair, unseen parts of the cluster, no data, PD, running stores, recover,
+// a start without a repair, and finally the advice of the errors themselves.
 func (c *recommender) chooseNext() NextAction {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
@@ -31,6 +31,8 @@ func (c *recommender) chooseNext() NextAction {
 		// A directory could not be checked. Suggest nothing: a repair of the other stores would
 		// take that store for lost.
 		return NextAction{}
+	case c.unrepaired != nil:
+		return c.nextForUnrepaired()
 	case len(errors) == 0 && slices.ContainsFunc(c.allProblems(), hasType[*problem.Fenced]):
 		return do(FinishRepair, "find out what the unfinished repair needs",
 			hint.Say("`status %D`", c.StoreDirs)).covering(hasType[*problem.Fenced])

@@ -11,6 +11,7 @@
 //	service.go    Pending pods, and a missing TiDB
 //	moved.go      the step for a cluster that has moved, or is a copy
 //	unlocated.go  both ways, if check cannot tell that
+//	unrepaired.go the stores that have lost a finished repair
 //	next.go       the order of the rules for the next step
 //	online.go     PD's online recovery, if that is the smaller step
 //	objection.go  what keeps resume from starting the servers
@@ -86,6 +87,9 @@ type recommender struct {
 	// joined is IsCluster, from before any directory of PD was set aside.
 	joined bool
 
+	// unrepaired is nil unless a store has lost a finished repair.
+	unrepaired *problem.StoresUnfit
+
 	// From the comparison of the directories:
 	compared   bool
 	crossCheck check.Together // the problems between them
@@ -107,11 +111,18 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 	for _, s := range f.Stores {
 		own := *s
 		own.Problems, own.More = slices.Clone(s.Problems), maps.Clone(s.More)
+		if s.Running && f.IsBeforeStart {
+			own.Problems, own.More = nil, nil
+		}
 		c.takeSetupProblems(&own)
 		c.Stores = append(c.Stores, &own)
 	}
+	c.unrepaired = c.findUnrepaired()
 	if err := c.examine(); err != nil {
 		return nil, err
+	}
+	if c.unrepaired != nil {
+		c.crossCheck.Add(c.unrepaired)
 	}
 	c.compareWithDeployment()
 	v := &Verdict{Stores: c.Stores, Compared: c.compared, FillInDirs: c.fillInDirs,

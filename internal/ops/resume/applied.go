@@ -1,6 +1,7 @@
 package resume
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -9,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
 // checkApplied refuses unless the results of the command apply show that each store has applied its
@@ -21,6 +23,12 @@ func (r *run) checkApplied(p *plan.Plan) error {
 			return err
 		}
 		all = append(all, some...)
+	}
+	r.appliedDirs = nil
+	for _, result := range all {
+		if dir := result.Dir; !transport.Parse(dir).Remote() && !slices.Contains(r.appliedDirs, dir) {
+			r.appliedDirs = append(r.appliedDirs, dir)
+		}
 	}
 	missing := undo.Missing(p, all)
 	switch {

@@ -14,8 +14,8 @@ import (
 // wrong PD, "remove store 4" would remove a healthy store of another cluster. So this file checks
 // that PD, the stores and the state file have the same cluster id.
 
-// defaultStateFile is the default name of the state file.
-func defaultStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
+// olderStateFile is the name that the state file had up to release 0.10.
+func olderStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
 
 // checkStateCluster refuses unless the state file of an unfinished run, and the stores, belong to
 // the cluster with the id pdCluster.
@@ -29,13 +29,13 @@ func (r *run) checkStateCluster(in restart.Input, pdCluster uint64) error {
 	case pdCluster:
 		return nil
 	case 0: // unknown
-		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "resume", Path: r.State,
+		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "resume", Path: r.foundIn,
 			Reason: "this file does not name its cluster",
 			Advice: hint.Say("pass the plan or the data directories of its first run. Or, if "+
 				"you are sure that it is for cluster %d, rename it to %s", pdCluster,
-				defaultStateFile(pdCluster))}
+				olderStateFile(pdCluster))}
 	}
-	return r.otherClusterError(pdCluster, r.State, r.saved.ClusterID)
+	return r.otherClusterError(pdCluster, r.foundIn, r.saved.ClusterID)
 }
 
 // checkCluster refuses if the URL no longer leads to the cluster of the state file.

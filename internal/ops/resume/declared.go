@@ -1,7 +1,6 @@
 package resume
 
 import (
-	"cmp"
 	"context"
 	"slices"
 
@@ -58,15 +57,8 @@ func (r *run) settleIfIsolatedBefore(stopped *pdstate.ClusterState) bool {
 	if !r.isDeclaredCopy() || stopped == nil || stopped.IsIsolated() {
 		return false
 	}
-	file := cmp.Or(r.State, defaultStateFile(stopped.ClusterID))
-	own, _ := readState(r.fs, file) // Run reports the error
-	states := []*savedState{own, readCopy(r.fs, r.Cache, r.Cluster, r.Dirs)}
-	if r.Launcher != nil {
-		states = append(states, parseCopy(r.Launcher.Kept))
-	}
-	if !slices.ContainsFunc(states, func(m *savedState) bool {
-		return m != nil && m.Finished == "" && slices.Contains(stopped.MemberIDs, m.IsolatedMember)
-	}) {
+	m := r.beforePD
+	if m == nil || m.Finished != "" || !slices.Contains(stopped.MemberIDs, m.IsolatedMember) {
 		return false
 	}
 	r.Location = relocation.Status{Kind: relocation.Same, Dirs: r.Location.Dirs}

@@ -111,7 +111,8 @@ func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 func adviseRerun(err error) error {
 	const next = "run the same command again: it continues"
 	switch {
-	case errors.Is(err, errs.ErrPartial):
+	case errors.Is(err, errs.ErrPartial),
+		errors.As(err, new(refusedStart)) && errors.Is(err, errs.ErrProblems):
 		return err
 	case errors.Is(err, errs.ErrInterrupted):
 		return &errs.Error{Class: errs.ErrInterrupted, Op: "interrupted",
@@ -185,9 +186,7 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		if err := r.awaitClients(ctx); err != nil {
 			return err
 		}
-		if r.Launcher == nil { // the operator starts the servers
-			r.Say("PD is ready. Start TiKV now on %s", r.withAddresses(s.Stores))
-		} else if err := r.Launcher.TiKV(ctx); err != nil {
+		if err := r.startTiKV(ctx, s.Stores); err != nil {
 			return err
 		}
 		for _, w := range s.Warnings {

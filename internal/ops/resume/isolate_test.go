@@ -187,8 +187,8 @@ func TestIsolatedBefore(t *testing.T) {
 		{"finished", `"isolated_member":7,"finished":"then"`, "a:1", false},
 	} {
 		r := &run{fs: memfs.New(vfs.NewMem())}
-		r.Location, r.Launcher = r.Location.DeclareCopy(), &Launcher{Kept: fmt.Appendf(nil,
-			`{"format":1,"steps":[{"kind":%q}],%s}`, restart.KindStart, c.state)}
+		r.Location, r.beforePD = r.Location.DeclareCopy(), parseKept(fmt.Appendf(nil,
+			`{"format":1,"steps":[{"kind":%q}],%s}`, restart.KindStart, c.state))
 		got := r.settleIfIsolatedBefore(&pdstate.ClusterState{MemberIDs: []uint64{7},
 			Stores: []pdstate.Store{{Address: c.address}}})
 		if got != c.want || r.Location.HasMoved() == c.want {

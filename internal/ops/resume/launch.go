@@ -101,7 +101,7 @@ func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Resu
 	if input.PD != nil && input.Location.HasMoved() {
 		r.feedsBeforeStart, r.isolatesStoppedPD = input.PD.Feeds, true
 	}
-	if err := r.clearStart(ctx, r.newStart()); err != nil {
+	if err := r.clearStart(ctx); err != nil {
 		return nil, err
 	}
 	// If only single stores were edited, without a plan for the cluster, fewer steps are needed.
@@ -166,7 +166,7 @@ func (r *run) prepareLaunch(ctx context.Context) (restart.Input, error) {
 func (r *run) readStoppedCluster(ctx context.Context) (restart.Input, *undo.Outline, error) {
 	input, outline, err := r.readRepair(ctx)
 	if err != nil {
-		return input, nil, err
+		return input, nil, r.explainDamage(ctx, err)
 	}
 	if err := r.refuseLost(input); err != nil {
 		return input, nil, err

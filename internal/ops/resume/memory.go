@@ -1,6 +1,7 @@
 package resume
 
 import (
+	"cmp"
 	"encoding/json"
 	"slices"
 
@@ -15,16 +16,18 @@ import (
 
 const stateFormat = 1
 
-// savedState is the content of the file of --state, with which an interrupted run continues.
+// savedState is the content of the state file, with which an interrupted run continues.
 // run.prepare makes it, and run.doSteps saves it after each step. Done steps are not repeated.
 type savedState struct {
 	Format int    `json:"format"`
 	PlanID string `json:"plan_id"`
 	// ClusterID is 0 if it is unknown.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
-	// Flags say how the first run has reached PD, and Dirs are its stores. They are for status.
-	Flags []hint.Flag `json:"flags,omitempty"`
-	Dirs  []string    `json:"dirs,omitempty"`
+	// Deployment is that of the first run, Flags say how it has reached PD, and Dirs are its stores.
+	// They tell whose state this is.
+	Deployment string      `json:"deployment,omitempty"`
+	Flags      []hint.Flag `json:"flags,omitempty"`
+	Dirs       []string    `json:"dirs,omitempty"`
 	// OldStores are the addresses from which the cluster has moved; none if it has not.
 	OldStores []string `json:"old_stores,omitempty"`
 	// IsolatedMember is etcd's id of the member that the first run has isolated; 0: none.
@@ -141,6 +144,7 @@ func parseState(file string, b []byte) (*savedState, error) {
 
 // save makes the progress durable.
 func (r *run) save() error {
+	r.saved.Deployment = cmp.Or(r.saved.Deployment, r.Deployment) // older releases have noted none
 	r.saved.StepRuns = map[int]hint.Message{}
 	for i, s := range r.saved.Steps {
 		if s.Run != nil {
@@ -155,10 +159,9 @@ func (r *run) save() error {
 		return err
 	}
 	b = append(b, '\n')
-	if err := fsys.ReplaceFile(r.fs, r.State, ".tmp", b, ""); err != nil {
+	if err := r.writeState(b); err != nil {
 		return err
 	}
-	r.saveCopy(b)
 	if r.Launcher != nil && r.Launcher.Keep != nil {
 		return r.Launcher.Keep(b)
 	}

@@ -39,7 +39,7 @@ type Options struct {
 	Plan    string
 	Dirs    []string
 	Results []string // result files of apply, or data directories
-	// ResultDirs are the data directories among Results.
+	// ResultDirs are the stores among Results.
 	ResultDirs []string
 	// Cluster is the state of the repair. The caller has refused a mixed one.
 	Cluster undo.State
@@ -51,8 +51,9 @@ type Options struct {
 	Reach func(dirs []string) (steps.Dirs, error)
 	// ReadResults reads one of Results; nil: undo.ReadResults.
 	ReadResults func(path string, p *plan.Plan) ([]*agent.Result, error)
-	State       string // path of the state file; empty: defaultStateFile
-	Cache       string // directory for copies of State; empty: none
+	State       string // path of the state file; empty: a file in Cache
+	Cache       string // the user's cache; empty: none
+	Deployment  string // names the cluster of tiup or Kubernetes; empty: none
 	Release     string // of the TiKV that starts; empty: the same as before
 	DryRun      bool
 
@@ -61,8 +62,8 @@ type Options struct {
 	Sleep   func(context.Context, time.Duration) error
 	Say     func(format string, args ...any)
 	Preview func([]restart.Step)
-	// Clear refuses a start that check would reject; it may be nil.
-	Clear   func(context.Context, Start) (Clearance, error)
+	// Gate refuses a start that check would reject; it may be nil.
+	Gate    *Gate
 	Confirm func() (bool, error)
 	// Launcher starts the servers through tiup or Kubernetes. It is nil if the operator starts
 	// them.
@@ -105,9 +106,14 @@ type run struct {
 	// pd is the client for Options.URL. If launch revives PD from one member, it replaces the
 	// client with one for that member.
 	pd *pdclient.Client
-	// saved is the content of the state file: the steps, and how many are done. Run reads that of
-	// an earlier run; nil if there is none. prepare makes a new one for a new repair.
+	// saved is the content of the state file: the steps, and how many are done. loadState finds
+	// that of an earlier run; nil if there is none. prepare makes a new one for a new repair.
 	saved *savedState
+	stateFiles
+	// outlineOfPlan is that of Options.Plan; nil without one.
+	outlineOfPlan *undo.Outline
+	// appliedDirs are the directories of this machine that the results of apply name.
+	appliedDirs []string
 	// res is the result. Run creates it when PD has answered.
 	res *Result
 	// pdStores are the stores that PD knew at the beginning of the run.
@@ -123,12 +129,6 @@ type run struct {
 	// staysStrict is set by awaitAllTombstones if a lost store is no tombstone yet. PD must then
 	// keep strictly-match-label on, which refuses that store.
 	staysStrict bool
-	// replacedPlan is set by computeSteps if it finds the unfinished run of another plan. It is the
-	// id of that plan, whose cached state saveCopy deletes.
-	replacedPlan string
-	// warnedOfCopy is set when saveCopy has warned that it cannot write, so that it warns only
-	// once.
-	warnedOfCopy bool
 	// confirmed is set by launch when the operator has said yes before the start of PD. The run
 	// does not ask again.
 	confirmed bool
@@ -172,13 +172,21 @@ func Run(ctx context.Context, fs fsys.FS, o Options) (*Result, error) {
 		}
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
+	if r.Plan != "" {
+		if r.outlineOfPlan, err = undo.ReadOutline(fs, r.Plan); err != nil {
+			return nil, err
+		}
+	}
+	if err := r.readStates(); err != nil {
+		return nil, err
+	}
 	if dryRunResult, err := r.launch(ctx); dryRunResult != nil || err != nil {
 		return dryRunResult, err
 	}
 	// The wait for a PD that is still stopped tells the operator to start it.
 	if o.Launcher == nil && !r.Location.HasMoved() &&
 		r.Location.Names(relocation.Dir.IsStoppedMember) != nil {
-		if err := r.clearStart(ctx, r.newStart()); err != nil {
+		if err := r.clearStart(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -190,21 +198,13 @@ func Run(ctx context.Context, fs fsys.FS, o Options) (*Result, error) {
 		return nil, err
 	}
 	r.pdStores = live.Stores
-	r.State = cmp.Or(o.State, defaultStateFile(live.ClusterID))
-	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, File: r.State,
-		Left: []restart.Step{}}
-	// Load the progress of an earlier run. A run in another directory or on another machine may
-	// have come further, and left a copy in the cache or with the Launcher.
-	if r.saved, err = readState(fs, r.State); err != nil {
-		return nil, err
-	}
-	if o.State == "" {
-		r.takeIfFurther(readCopy(fs, r.Cache, r.Cluster, r.Dirs), live.ClusterID)
-	}
-	if o.Launcher != nil {
-		r.takeIfFurther(parseCopy(o.Launcher.Kept), live.ClusterID)
-	}
+	r.loadState(live.ClusterID)
+	r.res = &Result{URL: r.pd.URL(), ClusterID: live.ClusterID, Left: []restart.Step{}}
 	res, err := r.confirmAndDoSteps(ctx, live)
+	r.res.File = r.State // the cache may have been unwritable
+	if !r.hasWritten {
+		r.res.File = r.foundIn
+	}
 	if err != nil && r.begun && !errors.Is(err, ErrServing) {
 		err = r.addRestoreAdvice(ctx, err)
 	}
@@ -230,6 +230,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.ClusterState)
 		}
 		return r.res, nil
 	}
+	r.warnOfUnchecked()
 	if !r.confirmed {
 		if err := r.preview(ctx, r.saved.Steps[r.saved.Done:]); err != nil {
 			return nil, err
@@ -261,10 +262,11 @@ func (r *run) prepare(ctx context.Context, live *pdstate.ClusterState) error {
 	in, outline, err := r.readRepair(ctx)
 	unfinished := r.saved != nil && r.saved.Finished == ""
 	canContinue := unfinished && !r.lacksIsolation(r.saved)
-	// An unfinished run may have started TiKV, which locks the stores. Its saved steps are enough.
-	lockedByOurTiKV := canContinue && errors.Is(err, errs.ErrInUse)
+	// An unfinished run may have started TiKV, which locks the stores. Its saved steps are enough,
+	// unless another repair has come since.
+	lockedByOurTiKV := canContinue && errors.Is(err, errs.ErrInUse) && r.findContinued() != nil
 	if err != nil && !lockedByOurTiKV {
-		return r.explainRunningStores(err, live)
+		return r.explainUnreadStores(ctx, err, live)
 	}
 	if r.Launcher != nil {
 		// The Launcher must not start a store that the repair has given up.
@@ -294,16 +296,13 @@ func (r *run) prepare(ctx context.Context, live *pdstate.ClusterState) error {
 		r.begun = true
 	}
 	if canContinue && (outline == nil || outline.PlanID == r.saved.PlanID) {
-		r.Say("continuing from %s", r.State)
+		r.Say("continuing from %s", r.foundIn)
 		if r.saved.Done < indexOfStart(r.saved.Steps) {
 			if err := r.checkTiKVStopped(ctx, r.saved.Steps); err != nil {
 				return err
 			}
 		}
-		if lockedByOurTiKV || !r.isBeforeStartOfTiKV() {
-			return nil // TiKV runs since the interrupted run
-		}
-		return r.clearContinued(ctx, outline)
+		return r.clearStart(ctx)
 	}
 	in.Live = live
 	if err := r.checkPDOfMoved(ctx, &in); err != nil {
@@ -337,7 +336,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *undo.Outlin
 	in.LeftStrict = restart.LeftStrict(live)
 	if r.saved != nil && r.saved.Finished == "" { // the run for an earlier repair is unfinished
 		original, toRevert = r.saved.oldSettings(), r.saved.stepsToRevertLater()
-		r.replacedPlan, replacedLimits = r.saved.PlanID, r.saved.ReplacedLimits
+		replacedLimits = r.saved.ReplacedLimits
 	} else if restart.Halted(live) { // by a run whose file is lost
 		original, replacedLimits = r.findOriginalLimits(live, in.PD, p.PD)
 	}
@@ -361,11 +360,11 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *undo.Outlin
 			Advice: hint.Say("stop all PD members, run on each: `clean PD-DIR`. Then start PD, " +
 				"and run the same command again")}
 	}
-	if err := r.clearOrWarn(ctx, r.newStart()); err != nil {
+	if err := r.clearStart(ctx); err != nil {
 		return err
 	}
 	r.saved = &savedState{Format: stateFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
-		Flags: r.flagsForPD(), Dirs: r.Dirs, PausesFeeds: true,
+		Deployment: r.Deployment, Flags: r.flagsForPD(), Dirs: r.owner().dirs, PausesFeeds: true,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
 		Loss: r.summarizeLoss(in), ReplacedLimits: replacedLimits}
@@ -379,19 +378,18 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *undo.Outlin
 	return nil
 }
 
-// explainRunningStores handles the error of reading the stores beside a PD that has a leader. If
+// explainUnreadStores handles the error of reading the stores beside a PD that has a leader. If
 // TiKV has locked them, and no repair waits, the cluster needs no resume. The result is nil if
 // r.saved shows that this resume was done before.
-func (r *run) explainRunningStores(err error, live *pdstate.ClusterState) error {
+func (r *run) explainUnreadStores(ctx context.Context, err error,
+	live *pdstate.ClusterState) error {
 	if !errors.Is(err, errs.ErrInUse) || errors.Is(err, errs.ErrOtherRun) || live.New {
-		return err
+		return r.explainDamage(ctx, err)
 	}
-	last := cmp.Or(r.saved, readCopy(r.fs, r.Cache, r.Cluster, r.Dirs))
-	switch {
+	switch last := r.saved; {
 	case r.lacksIsolation(last):
 		return r.refuseRunningCopy()
 	case last != nil && last.Finished != "" && last.PlanID == r.Cluster.RepairID:
-		r.saved = last
 		return nil
 	case r.Cluster.AwaitsResume():
 		return err
@@ -403,7 +401,7 @@ func (r *run) explainRunningStores(err error, live *pdstate.ClusterState) error 
 
 // refuseNoRepair returns the error for stores on which no repair waits for resume.
 func (r *run) refuseNoRepair(ctx context.Context) error {
-	if err := r.clearStart(ctx, r.newStart()); err != nil {
+	if err := r.clearStart(ctx); err != nil {
 		return err
 	}
 	c, reason := r.Cluster, "these stores were not repaired since TiKV last ran"
@@ -450,9 +448,7 @@ func (r *run) readRepair(ctx context.Context) (restart.Input, *undo.Outline, err
 	var err error
 	switch {
 	case r.Plan != "":
-		if p, err = undo.ReadOutline(r.fs, r.Plan); err != nil {
-			return in, p, err
-		}
+		p = r.outlineOfPlan
 		in = plan.RestartOf(p.Plan)
 		in.Loss = loss.Merge(summarize.Plan(p.Plan), r.Cluster.LossSummary.Permanent())
 		if r.Cluster.RepairID == p.PlanID { // the stores also know what apply has accepted

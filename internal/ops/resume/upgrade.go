@@ -52,7 +52,7 @@ func (r *run) upgradeClusterID(ctx context.Context, p *undo.Outline, pdCluster u
 			m.ClusterID = p.ClusterID
 		}
 	}
-	if m.ClusterID == 0 && r.fs.PathBase(r.State) == defaultStateFile(pdCluster) {
+	if m.ClusterID == 0 && r.fs.PathBase(r.State) == olderStateFile(pdCluster) {
 		m.ClusterID = pdCluster
 	}
 }

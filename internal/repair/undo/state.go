@@ -69,6 +69,12 @@ type State struct {
 	// Stopped: TiKV has run since the repair, but no store of the deployment runs now.
 	Stopped bool `json:"stores_stopped,omitempty"`
 	Pending `json:"-"`
+	// Coverage is about the newest finished repair of the cluster. Holders has the stores that have
+	// finished a repair, by its id.
+	Coverage Coverage            `json:"-"`
+	Holders  map[string][]string `json:"-"`
+	// Surveyed are the stores of the repair that have answered, although they were not given.
+	Surveyed []string `json:"-"`
 }
 
 // Mixed tells whether the stores do not fit together, so that no TiKV may start.
@@ -143,6 +149,7 @@ func StateAt(dirs []*DirStatus, place relocation.Status) State {
 	s.LossSummary = mergeLosses(dirs, r.RepairID)
 	s.HasClusterRepair = r.phase == Done && slices.ContainsFunc(dirs, hasFreshClusterRepair)
 	s.Pending = r.findPending(s, place)
+	s.Coverage, s.Holders, s.Surveyed = findCoverage(all), findHolders(dirs), listSurveyed(dirs)
 	return s
 }
 

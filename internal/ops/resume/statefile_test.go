@@ -11,9 +11,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
-// A repair of only PD leaves no trace on a store, so its directories have to find the copy.
+// A repair of only PD leaves no trace on a store, so its directories have to find the state.
 func TestUnfinishedRepairOfOnlyPD(t *testing.T) {
-	r := &run{fs: memfs.New(vfs.NewMem()), Options: Options{State: "/state", Cache: "/cache"},
+	r := &run{fs: memfs.New(vfs.NewMem()),
+		Options:    Options{Cache: "/cache", State: "/cache/resume-1.json"},
+		stateFiles: stateFiles{inCache: "/cache/resume-1.json"},
 		saved: &savedState{Format: stateFormat, PlanID: onlyPDPrefix + "1",
 			Dirs: []string{"h1:/kv"},
 			Flags: []hint.Flag{{Name: "pd-url", Value: "https://pd"},
@@ -31,6 +33,6 @@ func TestUnfinishedRepairOfOnlyPD(t *testing.T) {
 	}
 	want("h1:/kv", "tikv-repair resume --pd-url https://pd --cacert /ca h1:/kv")
 	want("h2:/kv", "")
-	r.replacedPlan, r.saved.PlanID = r.saved.PlanID, "recover-1"
+	r.saved.PlanID = "recover-1"
 	want("h1:/kv", "")
 }

@@ -1,0 +1,90 @@
+package recommend
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+)
+
+// This file finds the stores that have lost a finished repair, and says how they get it again. Such
+// a store must not start: it has the commits that a rewind has deleted, or the old peers.
+
+// findUnrepaired returns the problem of such stores; nil if there are none.
+func (c *recommender) findUnrepaired() *problem.StoresUnfit {
+	want := c.findWantedRepair()
+	if want.ID == "" || c.isNarrowCheck() || c.LastRepair.Mixed() {
+		return nil
+	}
+	p := &problem.StoresUnfit{RepairID: want.ID, Dirs: c.StoreDirs}
+	for _, s := range c.Stores {
+		if slices.Contains(want.Stores, s.StoreID) &&
+			(want.ClusterID == 0 || want.ClusterID == s.ClusterID) &&
+			!slices.Contains(c.LastRepair.Holders[want.ID], s.Dir) {
+			p.Unrepaired = append(p.Unrepaired, s.Dir)
+		}
+	}
+	if p.Unrepaired == nil || c.wouldRepeatChangeNothing(want.ID) {
+		return nil
+	}
+	return p
+}
+
+// findWantedRepair returns the repair that the stores must have; zero if there is none.
+//
+// A repair that is in service counts only while its resume is unfinished. Later, discard may have
+// deleted each trace of it on a store.
+func (c *recommender) findWantedRepair() resume.Repair {
+	last, resumed := c.LastRepair.Coverage, c.Resumed
+	switch {
+	case resumed.ID != "" && c.LastRepair.Holders[resumed.ID] == nil && !c.HasRunningStore():
+		return resumed // all stores have lost it
+	case !last.IsInService || last.RepairID == resumed.ID:
+		return resume.Repair{ID: last.RepairID, Stores: last.Stores}
+	}
+	return resume.Repair{}
+}
+
+// wouldRepeatChangeNothing tells whether raft can bring the unrepaired stores up to date by itself.
+// That is never so after a rewind.
+func (c *recommender) wouldRepeatChangeNothing(repairID string) bool {
+	last := c.LastRepair.Coverage
+	if last.RepairID != repairID || last.ToTS != 0 || c.HasRunningStore() || c.hasUncheckedData() {
+		return false
+	}
+	r := c.rehearser.Recover(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed, Quick: true,
+		OnlyPlan: true})
+	return r.Err == nil && r.Plan != nil && r.Plan.Busy() == 0
+}
+
+// nextForUnrepaired advises to repeat the repair on all stores. The unrepaired store may have the
+// only replica of a region, so to give it up is never the first choice.
+func (c *recommender) nextForUnrepaired() NextAction {
+	last := c.LastRepair.Coverage
+	if last.RepairID != c.unrepaired.RepairID {
+		return do(Other, "no store has that repair, so run it again. If you have given it up, "+
+			"find the next step", c.command("check", nil, c.GivenDirs)).covering(isCuredByRepeat)
+	}
+	reason := "repeat the repair on all stores"
+	if !c.hasDeployment() {
+		reason = "stop PD and all stores, and repeat the repair"
+	}
+	next := do(Other, reason, last.Repeat).covering(isCuredByRepeat) // it is not rehearsed
+	next.offersResume = true
+	if last.ToTS == 0 || !last.IsInService && !c.HasRunningStore() {
+		return next
+	}
+	without := "without the unrepaired directories"
+	if nodes := c.nodesAt(c.unrepaired.Unrepaired...); len(nodes) > 0 {
+		without = "with --without " + strings.Join(nodes.IDs(), ",")
+	}
+	return next.given(hint.Words("TiKV has run on the other stores, and the rewind also deletes " +
+		"their new commits: its preview counts them. To keep those instead, run resume " + without +
+		", and replace these stores"))
+}
+
+func isCuredByRepeat(p problem.Problem) bool {
+	return isCuredByRecover(p) || hasType[*problem.PartialRewind](p)
+}

@@ -1,0 +1,96 @@
+package undo
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// A store can lose a finished repair, for example if its snapshot is restored once more. Its
+// directory then has no trace of the repair, and may have no error: a rewind changes no raft index.
+// Only the journals of the other stores show that something is missing.
+
+// Coverage says which stores must have a finished repair of the cluster.
+type Coverage struct {
+	RepairID string
+	// Stores are the ids of the stores on which the repair has left a journal.
+	Stores []uint64
+	// IsInService: TiKV has run on all stores that still have the repair.
+	IsInService bool
+	// ToTS is the T of its rewind; 0: none. Failed are the stores that it has given up.
+	ToTS   mvcc.TS
+	Failed []uint64
+	// Repeat is the recover that brings all stores to the result of the repair again.
+	Repeat hint.Message
+}
+
+// findCoverage describes the newest repair of the cluster that a store has finished. It returns the
+// zero value if there is none.
+func findCoverage(all []*clusterRepair) (c Coverage) {
+	var r *clusterRepair
+	for _, other := range all {
+		isFinished := other.phase == Done || other.phase == InService
+		if isFinished && other.Plan != nil && !other.Plan.Mend &&
+			(r == nil || other.compare(r) > 0) {
+			r = other
+		}
+	}
+	if r == nil {
+		return c
+	}
+	c = Coverage{RepairID: r.RepairID, Stores: r.Plan.Changes, IsInService: r.phase == InService,
+		ToTS: r.ToTS, Failed: r.Plan.Failed, Repeat: r.repeatCommand()}
+	for _, j := range r.journals {
+		// OtherStores also has the idle stores, if these have got a journal.
+		if j.isStore() && j.Plan != nil && j.index < len(j.dir.Repairs) {
+			c.Stores = append(slices.Clone(j.dir.Repairs[j.index].OtherStores), j.StoreID)
+			break
+		}
+	}
+	return c
+}
+
+// repeatCommand returns a recover with the T and the lost stores of a repair. It leaves out the
+// decisions about single regions, because most stores have carried these out.
+func (r *clusterRepair) repeatCommand() hint.Message {
+	again := &clusterRepair{Journal: Journal{RepairID: agent.CommandRecover, ToTS: r.ToTS,
+		Plan: &Decisions{Failed: r.Plan.Failed, Forced: r.Plan.Forced}}, journals: r.journals}
+	stores, pds := r.dirNames()
+	if len(pds) == 0 && r.isAtRecordedPlaces() {
+		pds = r.PDs
+	}
+	flags := clusterFlags
+	if r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed }) {
+		flags = storeFlags // TiKV may have run, so a typed safe point may be out of date
+	}
+	return r.withTypedFlags(flags, joinCommandLine(again.recoverOrResetCommand(), pds, stores))
+}
+
+// findHolders returns for each repair the stores that have finished it, and have not undone it.
+func findHolders(dirs []*DirStatus) map[string][]string {
+	holders := map[string][]string{}
+	for _, d := range dirs {
+		for _, j := range d.Journals {
+			if !d.PD && (j.State == journal.Done || j.State == journal.Discarding) {
+				holders[j.RepairID] = append(holders[j.RepairID], d.Dir)
+			}
+		}
+		for _, closed := range d.Closed {
+			holders[closed.RepairID] = append(holders[closed.RepairID], d.Dir)
+		}
+	}
+	return holders
+}
+
+// listSurveyed returns the stores that Survey has added to the given ones, and has reached.
+func listSurveyed(dirs []*DirStatus) (stores []string) {
+	for _, d := range dirs {
+		if d.addedBySurvey && d.Err == nil && !d.PD {
+			stores = append(stores, d.Dir)
+		}
+	}
+	return stores
+}
