@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -42,6 +44,8 @@ type tiredPerson struct {
 	*person
 	*rand.Rand
 	printed [][]string
+	// hasRestored is set by the first call of restoreAgain.
+	hasRestored bool
 }
 
 const tiredSteps = 8
@@ -113,6 +117,22 @@ func (t *tiredPerson) paste(command []string) {
 			t.giveUp(i)
 		}
 	}
+	t.restoreAgain(before)
+}
+
+// restoreAgain follows the first recover of every other outage. The person puts the snapshot of one
+// store back, which is from before that repair. No start may be advised on it, if it is unfit.
+func (t *tiredPerson) restoreAgain(snapshot *vfs.MemFS) {
+	if t.hasRestored || len(t.given) < 2 || t.seed/2%2 == 0 {
+		return
+	}
+	t.hasRestored = true
+	dir := t.life.dirs[t.given[int(t.seed/4)%len(t.given)]]
+	t.tell("%s gets its snapshot again", dir)
+	must(t.t, t.mem.RemoveAll(dir))
+	_, err := vfs.Clone(snapshot, t.mem, dir, dir)
+	must(t.t, err)
+	t.resume()
 }
 
 // mendEachNode checks one node after the other, and pastes one of the commands for each.
@@ -195,8 +215,12 @@ func (t *tiredPerson) finish() bool {
 		case t.excusesMissingID(checked):
 			return false
 		case repair != nil:
+			before := clone(t.t, t.mem)
 			if !t.runPasted(repair, checked) {
 				return false
+			}
+			if repair[0] == "recover" {
+				t.restoreAgain(before)
 			}
 		case t.allowsStart(checked):
 			return true
