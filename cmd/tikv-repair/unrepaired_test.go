@@ -152,12 +152,13 @@ func TestTiupChecksTheStoppedStoresWhileOthersRun(t *testing.T) {
 	if strings.Count(p.ran(), "cluster ") != before {
 		t.Errorf("tiup has run: %s", p.ran())
 	}
-	repeat := regexp.MustCompile(`all stores: tikv-repair (recover .*?) ONLY`).FindStringSubmatch(out)
+	repeat := regexp.MustCompile(`next: repeat the repair on all stores: tikv-repair (.*?);? ONLY`).
+		FindStringSubmatch(out)
 	if repeat == nil || strings.Contains(repeat[1], "/store") {
 		t.Fatal(out)
 	}
 	p.running = nil
-	p.want(0, repeat[1], "tikv-repair resume --tiup prod")
+	p.want(0, repeat[1]+" --dry-run", "Recover 2 of 5 stores")
 }
 
 // resume has reduced PD to one member. The others are empty, and are neither lost nor unmounted.

@@ -113,7 +113,7 @@ func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 	c := r.findChangedSettings(ctx)
 	r.res.Changed = c
 	if len(c.Settings) == 0 {
-		e.Advice = hint.Say("%s\nPD's original settings are restored.", errs.Next(err))
+		e.Advice = hint.Say("%s\nPD's original settings are restored.", errs.Advice(err))
 		return err
 	}
 	verb := "differ"
@@ -121,7 +121,7 @@ func (r *run) addRestoreAdvice(ctx context.Context, err error) error {
 		verb = "may differ"
 	}
 	e.Advice = hint.Say("%s\nThese PD settings %s from before the repair: %s. If you do not "+
-		"continue, restore them:\n  %s", errs.Next(err), verb, strings.Join(c.Settings, ", "),
+		"continue, restore them:\n  %s", errs.Advice(err), verb, strings.Join(c.Settings, ", "),
 		strings.Join(c.Restore, "\n  "))
 	return err
 }
