@@ -54,9 +54,15 @@ func (c *recommender) wouldRepeatChangeNothing(repairID string) bool {
 	if last.RepairID != repairID || last.ToTS != 0 || c.HasRunningStore() || c.hasUncheckedData() {
 		return false
 	}
-	r := c.rehearser.Recover(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed, Quick: true,
-		OnlyPlan: true})
-	return r.Err == nil && r.Plan != nil && r.Plan.Busy() == 0
+	// The quick rehearsal mostly decides. But the repair may have cured damage in old SSTs.
+	for _, quick := range []bool{true, false} {
+		r := c.rehearser.Recover(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed,
+			Quick: quick, OnlyPlan: quick})
+		if r.Err != nil || r.Plan == nil || r.Plan.Busy() > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // nextForUnrepaired advises to repeat the repair on all stores. The unrepaired store may have the

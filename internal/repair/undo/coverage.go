@@ -1,8 +1,6 @@
 package undo
 
 import (
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
@@ -16,7 +14,7 @@ import (
 // Coverage says which stores must have a finished repair of the cluster.
 type Coverage struct {
 	RepairID string
-	// Stores are the ids of the stores on which the repair has left a journal.
+	// Stores are the ids of the stores that the repair has changed.
 	Stores []uint64
 	// IsInService: TiKV has run on all stores that still have the repair.
 	IsInService bool
@@ -29,7 +27,7 @@ type Coverage struct {
 
 // findCoverage describes the newest repair of the cluster that a store has finished. It returns the
 // zero value if there is none.
-func findCoverage(all []*clusterRepair) (c Coverage) {
+func findCoverage(all []*clusterRepair) Coverage {
 	var r *clusterRepair
 	for _, other := range all {
 		isFinished := other.phase == Done || other.phase == InService
@@ -39,18 +37,10 @@ func findCoverage(all []*clusterRepair) (c Coverage) {
 		}
 	}
 	if r == nil {
-		return c
+		return Coverage{}
 	}
-	c = Coverage{RepairID: r.RepairID, Stores: r.Plan.Changes, IsInService: r.phase == InService,
+	return Coverage{RepairID: r.RepairID, Stores: r.Plan.Changes, IsInService: r.phase == InService,
 		ToTS: r.ToTS, Failed: r.Plan.Failed, Repeat: r.repeatCommand()}
-	for _, j := range r.journals {
-		// OtherStores also has the idle stores, if these have got a journal.
-		if j.isStore() && j.Plan != nil && j.index < len(j.dir.Repairs) {
-			c.Stores = append(slices.Clone(j.dir.Repairs[j.index].OtherStores), j.StoreID)
-			break
-		}
-	}
-	return c
 }
 
 // repeatCommand returns a recover with the T and the lost stores of a repair. It leaves out the
