@@ -19,16 +19,19 @@ import (
 // ackedEnd returns the last entry of the replica p that the plan must treat as committed. peers are
 // all replicas of its region.
 //
-// Normally, that is the last entry that p knows to be committed. It is the end of p's log instead,
-// if the later entries may be committed, and raft may lose them.
+// Normally, that is the last entry that p knows to be committed. If later entries may be committed,
+// and raft may lose them, they count as far as another replica can take them: see replayableEnd.
 func (in *Input) ackedEnd(p *report.PeerReport, peers []*report.PeerReport) (index, term uint64) {
 	committed, committedTerm := p.CommittedEnd()
-	end, endTerm := p.LogEnd()
+	logEnd, logEndTerm := p.LogEnd()
+	end, endTerm := min(logEnd, replayableEnd(p, committed)), logEndTerm
+	if end < logEnd {
+		endTerm, _ = p.TermAt(end)
+	}
 	g := &RegionReplicas{Peers: peers}
-	canApplyLaterEntries := end > committed && replayableEnd(p, committed) >= end
-	if canApplyLaterEntries &&
+	if end > committed &&
 		in.raftMayLoseEntries(g, p) &&
-		!anyLogEndsAfterTerm(peers, endTerm) &&
+		!anyLogEndsAfterTerm(peers, logEndTerm) &&
 		in.majorityMayHaveLogged(g, p, end) {
 		return end, endTerm
 	}
