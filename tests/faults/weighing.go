@@ -72,11 +72,9 @@ func (v *verdict) judgeChoice() {
 		return // any other fault can be the reason for the choice
 	}
 	rows, cured := v.costOfRewind(v.at)
-	// After a late fault, no file shows that the commits of the last minute are consistent. After a
-	// short wait, none shows that the lost stores had died before the last seconds.
+	// After a late fault, no file shows that the commits of the last minute are consistent.
 	last := p.served[len(p.served)-1].commit
-	isInDoubt := hasLateFault && v.at >= before(last, time.Minute) ||
-		p.wait <= time.Minute && v.at >= before(last, 10*time.Second)
+	isInDoubt := hasLateFault && v.at >= before(last, time.Minute)
 	if rows > cured*max(cured, few) && !isInDoubt {
 		v.find(costlierChoice, "it deletes the commits of %d rows, and cures %d transactions", rows,
 			cured)
