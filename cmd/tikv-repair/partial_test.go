@@ -56,6 +56,25 @@ func TestClusterThatKeptServingKeepsItsCommits(t *testing.T) {
 	s.wantTexts(changes, "shop.accounts0")
 }
 
+// The reason of a recommendation has the same figures as the two choices.
+func TestRecommendationShowsItsFigures(t *testing.T) {
+	for name, texts := range map[string][]string{
+		"wide-lost3-both-lag-3": {"deleted 107 commits with",
+			"A rewind cures 35 partial transactions and deletes 107 commits (limit 350)",
+			"keep all commits, and at least 35 partial transactions"},
+		"wide-lost2-sudden-1": {
+			"keep all surviving commits. A rewind cures no known partial transaction",
+			"or with --to-ts consistent: rewind, and delete 14 commits"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSite(t, name)
+			out, _ := s.run(0, "check /pd", s.dirs...)
+			s.wantTexts(out, texts...)
+		})
+	}
+}
+
 func TestPartialTransactionsAreNamed(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, "tidb-torn-in-job")
@@ -95,8 +114,10 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 			ledger := must(bank.ReadLedger(string(s.file("/ledger.tsv"))))
 			v := s.books(s.facts.End).Judge(ledger, bank.Disks{}, bank.Claims{T: p.ToTS})
 			saved, unsaved := map[bank.Version]bool{}, 0
-			for _, line := range s.readReceipt(p.DeletedRows) {
-				saved[bank.Version{Key: line.Key, CommitTS: line.CommitTS}] = true
+			if p.ToTS != 0 {
+				for _, line := range s.readReceipt(p.DeletedRows) {
+					saved[bank.Version{Key: line.Key, CommitTS: line.CommitTS}] = true
+				}
 			}
 			for _, commit := range v.Lost {
 				for _, change := range commit.Changes {
@@ -113,9 +134,8 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 				}
 			}
 			worked := p.Consistency.Outage.WorkedUntil
-			t.Logf("%d commits are lost, with %d rows in no file; at least %s of work",
-				len(v.Lost), unsaved, humanize.Between(p.ToTS, worked))
-			if len(v.Faults) > 0 || worked < p.Price.Newest {
+			t.Logf("%d commits are lost, with %d rows in no file", len(v.Lost), unsaved)
+			if len(v.Faults) > 0 || p.ToTS != 0 && worked < p.Price.Newest {
 				t.Errorf("%.300v", v.Faults)
 			}
 		})
@@ -129,6 +149,7 @@ func TestSeedsOfPartialOutages(t *testing.T) {
 		"a lost write outside of tables is no loss":         "young:nolull:serving:10",
 		"GC has destroyed the value of an unapplied commit": "young:nolull:serving:9100924",
 		"no survivor has a key of the missed transactions":  "young:weighing:12500143",
+		"a short rewind cures nothing":                      "young:weighing:12500069/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

@@ -139,7 +139,7 @@ func TestLongCheckPrintsItsCommandFirst(t *testing.T) {
 		newApp(e).Run(t.Context(), strings.Fields(line))
 		return stdout.String(), stderr.String()
 	}
-	const command = "tikv-repair recover --failed-stores 4,5 --to-ts consistent --pd /pd /store0\n"
+	const command = "tikv-repair recover --failed-stores 4,5 --pd /pd /store0\n"
 	if out, said := run("check /pd /store0"); !strings.Contains(said, "does its own checks") ||
 		!strings.Contains(said, command) || !strings.Contains(out, command) ||
 		!strings.Contains(said, "or with --quick") || strings.Contains(out, "--quick") {
@@ -175,14 +175,12 @@ func TestRewindSaysWhy(t *testing.T) {
 	w := withPDs{t, fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())}
 	const recover = "recover -n --failed-stores 5,9 --pd /pd /store0 /store1 /store2"
 	w.run(0, "check /pd /store0 /store1 /store2",
-		"242 commits with 236 rows, the last 8.4s", "rewind to before the recent signs",
-		"!last consistent time", "or without --to-ts: keep all commits",
+		"keep all surviving commits. A rewind cures no known partial transaction",
+		"--to-ts consistent: rewind, and delete 242 commits with 236 rows, the last 8.4s",
 		"rewind to before a suspected lag, and delete 453 commits with 426 rows, the last 11.3s")
 	w.run(0, recover+" --to-ts consistent", "Recovery point: a transaction has locks",
 		"not verified: writes stop abruptly, or leave a lock behind, in: table 70, table 71",
-		"!tikv-repair recover")
-	w.run(0, recover+" --to-ts consistent --verbose", "To keep all commits",
-		"tikv-repair "+recover+" --verbose")
+		"This is not the recommended choice. A rewind cures no known", "tikv-repair "+recover)
 }
 
 func TestTiupTakesNoHostThatAnswersForLost(t *testing.T) {

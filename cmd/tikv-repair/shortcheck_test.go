@@ -106,8 +106,8 @@ var recoverLine = regexp.MustCompile(`tikv-repair recover .*`)
 // reason and its condition, and the other choices.
 func TestCheckFitsASmallTerminal(t *testing.T) {
 	says := map[string][]string{
-		"tidb-changefeed": {`"to-tidb". Keep their data`, "deleted 4 commits",
-			"or without --to-ts: keep all commits"},
+		"tidb-changefeed": {`"to-tidb". Keep their data`, "keep all surviving commits",
+			"or with --to-ts consistent: rewind, and delete 4 commits"},
 		"bank-lost2-catching-up-1": {"deleted 936 commits", "partial transactions"},
 		"tidb-torn-in-job":         {"deleted 21 commits", "--force=job-at-t", "ADMIN CANCEL"},
 		"tidb-mistakes":            {"certain shop.accounts", "will refuse: empty-region"},

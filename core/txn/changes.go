@@ -4,51 +4,88 @@ import (
 	"hash/crc32"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Changes is a sample of committed transactions, with the rows that each has changed. It tells the
-// work of applications from the repeated update of one row. Each table is thinned out by itself, so
-// that a busy one does not hide the others. The zero value is empty.
+// Changes counts committed transactions and the rows that they have written, in bounded memory.
+// What several replicas report counts once. The zero value is empty.
 type Changes struct {
-	// Level holds for all tables.
+	// Level holds for all tables. Each table also has its own, so that a busy one does not hide the
+	// others.
 	Level Level `json:"level"`
-	// Tables has the key SchemaTable for TiDB's schema, and 0 for other keys outside of tables.
-	Tables map[int64]*tableChanges `json:"tables,omitempty"`
-	size   int                     // of all ByStart together
+	// Tables has the transactions by start_ts. It has the key SchemaTable for TiDB's schema, and 0
+	// for other keys outside of tables.
+	Tables map[int64]*thinned[change] `json:"tables,omitempty"`
+	// Rows has the written rows of all tables, by a hash of key and start_ts.
+	Rows thinned[rowChange] `json:"rows"`
+	size int                // of all Tables together
 }
 
-type tableChanges struct {
-	Level   Level              `json:"level"`
-	ByStart map[mvcc.TS]change `json:"by_start_ts"`
+// thinned has the values whose ids its Level keeps.
+type thinned[V any] struct {
+	Level Level         `json:"level"`
+	ByID  map[mvcc.TS]V `json:"by_id,omitempty"`
 }
 
-// change stands for the rows that one transaction has changed in one table.
+// change stands for the rows that one transaction has written in one table.
 type change struct {
 	CommitTS mvcc.TS `json:"commit_ts"`
-	Rows     uint32  `json:"rows"` // the sum of the checksums of their keys
+	Row      uint32  `json:"row,omitempty"` // the checksum of the only row, or one of:
+}
+
+const (
+	severalRows = iota
+	onlyIndexes
+)
+
+// join returns the change that has the rows of both.
+func (x change) join(y change) change {
+	if x.Row == onlyIndexes {
+		return y
+	}
+	if y.Row != onlyIndexes && y.Row != x.Row {
+		x.Row = severalRows
+	}
+	return x
+}
+
+func (x change) hasOneRow() bool { return x.Row != severalRows && x.Row != onlyIndexes }
+
+// rowChange is the write of one row.
+type rowChange struct {
+	change
+	Table   int64   `json:"table"`
+	StartTS mvcc.TS `json:"start_ts"`
 }
 
 // SchemaTable is the table of keyrange.SchemaSpan.
 const SchemaTable = -1
 
-// maxOfTable is how many transactions Changes holds for a table. Above, its error is about 8 %.
-const maxOfTable = 256
+const (
+	// smallTable is how many transactions a table may keep while larger ones are thinned out.
+	smallTable = 256
+	// maxRows is how many rows Changes counts exactly. Above, its error is about 4 %.
+	maxRows = 1024
+)
 
-// Add adds the write record of an encoded key. It ignores index entries, locks and rollbacks.
+// Add adds the write record of an encoded key. It ignores locks and rollbacks.
 func (c *Changes) Add(key []byte, commit mvcc.TS, w mvcc.Peeked) {
-	if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete || keyrange.IsIndexKey(key) {
+	if w.Type != mvcc.WritePut && w.Type != mvcc.WriteDelete {
 		return
 	}
-	id := keyrange.TableOf(key)
-	if id == 0 && keyrange.SchemaSpan.Has(key) {
-		id = SchemaTable
+	table := keyrange.TableOf(key)
+	if table == 0 && keyrange.SchemaSpan.Has(key) {
+		table = SchemaTable
 	}
-	if t := c.table(id); t.Level.Keeps(w.StartTS) {
-		c.add(t, w.StartTS, change{commit, crc32.ChecksumIEEE(key)})
+	x := change{commit, onlyIndexes}
+	if !keyrange.IsIndexKey(key) {
+		x.Row = crc32.ChecksumIEEE(key)
+		c.addRow(rowChange{x, table, w.StartTS})
 	}
+	c.addTxn(c.table(table), w.StartTS, x)
 }
 
 // Join adds the changes of another sample for which keep is true.
@@ -59,74 +96,175 @@ func (c *Changes) Join(o *Changes, keep func(table int64, start, commit mvcc.TS)
 			continue // a damaged answer
 		}
 		t := c.table(id)
-		c.thin(t, theirs.Level)
-		for _, start := range slices.Sorted(maps.Keys(theirs.ByStart)) {
-			if x := theirs.ByStart[start]; t.Level.Keeps(start) && keep(id, start, x.CommitTS) {
-				c.add(t, start, x)
+		c.size -= t.thin(theirs.Level)
+		for _, start := range slices.Sorted(maps.Keys(theirs.ByID)) {
+			if x := theirs.ByID[start]; keep(id, start, x.CommitTS) {
+				c.addTxn(t, start, x)
 			}
 		}
 	}
-}
-
-func (c *Changes) table(id int64) *tableChanges {
-	t := c.Tables[id]
-	if t == nil {
-		if c.Tables == nil {
-			c.Tables = map[int64]*tableChanges{}
+	c.Rows.thin(o.Rows.Level)
+	for _, r := range o.Rows.ByID {
+		if keep(r.Table, r.StartTS, r.CommitTS) {
+			c.addRow(r)
 		}
-		t = &tableChanges{c.Level, map[mvcc.TS]change{}}
-		c.Tables[id] = t
 	}
-	return t
 }
 
-func (c *Changes) add(t *tableChanges, start mvcc.TS, x change) {
-	known, isKnown := t.ByStart[start]
-	t.ByStart[start] = change{x.CommitTS, known.Rows + x.Rows}
-	if !isKnown {
+func (c *Changes) table(id int64) *thinned[change] {
+	if c.Tables == nil {
+		c.Tables = map[int64]*thinned[change]{}
+	}
+	if c.Tables[id] == nil {
+		c.Tables[id] = &thinned[change]{Level: c.Level}
+	}
+	return c.Tables[id]
+}
+
+func (c *Changes) addTxn(t *thinned[change], start mvcc.TS, x change) {
+	if !t.Level.Keeps(start) {
+		return
+	}
+	if known, isKnown := t.ByID[start]; isKnown {
+		x = x.join(known)
+	} else {
 		c.size++
 	}
-	for len(t.ByStart) > maxOfTable {
-		c.thin(t, t.Level+1)
-	}
+	t.set(start, x)
 	for c.size > maxSample {
+		c.shrink()
+	}
+}
+
+// shrink halves the large tables, or else the small ones.
+func (c *Changes) shrink() {
+	before := c.size
+	for _, t := range c.Tables {
+		if len(t.ByID) > smallTable {
+			c.size -= t.thin(t.Level + 1)
+		}
+	}
+	if c.size == before {
 		c.Level++
 		for _, t := range c.Tables {
-			c.thin(t, c.Level)
+			c.size -= t.thin(c.Level)
 		}
 	}
 }
 
-// thin raises the level of a table to at least l, and drops the transactions that l does not keep.
-func (c *Changes) thin(t *tableChanges, l Level) {
-	t.Level, c.size = max(t.Level, l), c.size-len(t.ByStart)
-	maps.DeleteFunc(t.ByStart, func(start mvcc.TS, _ change) bool { return !l.Keeps(start) })
-	c.size += len(t.ByStart)
+func (c *Changes) addRow(r rowChange) {
+	if id := r.StartTS ^ mvcc.TS(r.Row)<<32; c.Rows.Level.Keeps(id) {
+		c.Rows.set(id, r)
+	}
+	for len(c.Rows.ByID) > maxRows {
+		c.Rows.thin(c.Rows.Level + 1)
+	}
 }
 
-// CountDistinct estimates the number of transactions. Those that change the same rows count once.
-func (c *Changes) CountDistinct() (n int64) {
-	// The table with the lowest level decides whether a transaction is in the sample.
-	rowsOf, levelOf := map[mvcc.TS]uint32{}, map[mvcc.TS]Level{}
-	for _, t := range c.Tables {
-		for start, x := range t.ByStart {
-			if l, isKnown := levelOf[start]; !isKnown || t.Level < l {
-				levelOf[start] = t.Level
-			}
-			rowsOf[start] += x.Rows
-		}
+func (t *thinned[V]) set(id mvcc.TS, v V) {
+	if t.ByID == nil {
+		t.ByID = map[mvcc.TS]V{}
 	}
-	// Rows that the sample has only once stand for as many others as it has left out.
-	weightOf := map[uint32]int64{}
-	for start, rows := range rowsOf {
-		if weightOf[rows] == 0 {
-			weightOf[rows] = 1 << levelOf[start]
+	t.ByID[id] = v
+}
+
+// thin raises the level to at least l, and returns the number of values that it has dropped.
+func (t *thinned[V]) thin(l Level) int {
+	before := len(t.ByID)
+	t.Level = max(t.Level, l)
+	maps.DeleteFunc(t.ByID, func(id mvcc.TS, _ V) bool { return !l.Keeps(id) })
+	return before - len(t.ByID)
+}
+
+// Counts are the numbers of some Changes.
+type Counts struct {
+	// Commits and Rows leave out the heartbeat.
+	Commits, Rows int64
+	// Beats counts the commits of the heartbeat. That is the busiest row which commits update by
+	// itself, at most twice a second, and which is the only such row of its table.
+	Beats int64
+	// Estimated is true if Commits is from a sample.
+	Estimated bool
+}
+
+// Count counts the transactions and their rows.
+func (c *Changes) Count() (n Counts) {
+	txns := c.listTxns()
+	heartbeat := findHeartbeat(txns)
+	isBeat := func(x change) bool { return x.hasOneRow() && x.Row == heartbeat }
+	for _, t := range txns {
+		if isBeat(t.change) {
+			n.Beats += 1 << t.level
 		} else {
-			weightOf[rows] = 1
+			n.Commits += 1 << t.level
+			n.Estimated = n.Estimated || t.level > 0
 		}
 	}
-	for _, weight := range weightOf {
-		n += weight
+	for _, r := range c.Rows.ByID {
+		if !isBeat(r.change) {
+			n.Rows += 1 << c.Rows.Level
+		}
 	}
 	return n
+}
+
+// sampledTxn is a transaction that stands for 2^level of them.
+type sampledTxn struct {
+	change
+	table int64 // that of its row, if it has only one
+	level Level
+}
+
+// listTxns joins the changes of each transaction, and returns them by start_ts.
+func (c *Changes) listTxns() map[mvcc.TS]sampledTxn {
+	txns := map[mvcc.TS]sampledTxn{}
+	for id, t := range c.Tables {
+		for start, x := range t.ByID {
+			txn := sampledTxn{x, id, t.Level}
+			// The table with the lowest level decides whether a transaction is in the sample.
+			if known, isKnown := txns[start]; isKnown {
+				txn.change, txn.level = x.join(known.change), min(known.level, t.Level)
+				if x.Row == onlyIndexes {
+					txn.table = known.table
+				}
+			}
+			txns[start] = txn
+		}
+	}
+	return txns
+}
+
+// findHeartbeat returns the row of Counts.Beats; severalRows if there is none. A faster row is the
+// work of an application, such as a counter, and so are a few rows of one table, such as stock.
+func findHeartbeat(txns map[mvcc.TS]sampledTxn) (row uint32) {
+	const leastBeats, leastPause = 3, 500 * time.Millisecond
+	type updates struct { // the commits of a table that have only one row
+		row         uint32
+		commits     int64
+		first, last mvcc.TS
+	}
+	byTable := map[int64]*updates{}
+	for _, t := range txns {
+		if !t.hasOneRow() {
+			continue
+		}
+		u := byTable[t.table]
+		if u == nil {
+			u = &updates{row: t.Row, first: t.CommitTS}
+			byTable[t.table] = u
+		} else if u.row != t.Row {
+			u.row = severalRows
+		}
+		u.commits += 1 << t.level
+		u.first, u.last = min(u.first, t.CommitTS), max(u.last, t.CommitTS)
+	}
+	most := int64(leastBeats - 1)
+	for _, table := range slices.Sorted(maps.Keys(byTable)) {
+		u := byTable[table]
+		isSlow := u.commits-1 <= int64(u.last.Time().Sub(u.first.Time())/leastPause)
+		if u.row != severalRows && isSlow && u.commits > most {
+			row, most = u.row, u.commits
+		}
+	}
+	return row
 }

@@ -145,16 +145,16 @@ func TestLongRewindNeedsAProof(t *testing.T) {
 			}
 			return map[int64][]command{table: log}
 		}
-		ofPrimary, wantPeriod := a, "the last 1.5s"
+		ofPrimary, wantReason := a, "cures no known partial transaction"
 		if isProven {
-			ofPrimary, wantPeriod = b, "the last 5m"
+			ofPrimary, wantReason = b, "cures 40 partial transactions"
 		}
 		receive(t, dir+"/s1", true, writeSteadily(a, ofPrimary, time.Hour))
 		receive(t, dir+"/s4", true, writeSteadily(b, b, 55*time.Minute))
 		out := want(t, dir, 0, "check --safe-point "+end.String()+" s1 s4", "the last 5m")
 		_, recommended, _ := strings.Cut(out, "Data loss of the recommended repair")
 		recommended, _, _ = strings.Cut(recommended, "\n  or ")
-		contains(t, recommended, wantPeriod)
+		contains(t, recommended, wantReason)
 		if strings.Contains(recommended, "last consistent time") != isProven {
 			t.Errorf("proven %t: the promise is wrong", isProven)
 		}

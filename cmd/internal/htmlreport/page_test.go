@@ -54,6 +54,8 @@ func recovered(t *testing.T, failed ...uint64) *Page {
 					83: {ID: 83, DB: "shop", Name: evil}, 84: {ID: 84, DB: "shop", Name: "small"},
 					86: {ID: 86, DB: "shop", Name: "customers"}}
 				p.Reports(in)
+				// With these, the page recommends a rewind.
+				s.Plan.Verdict().Outage.Consistent = report.Tradeoff{Cures: 30, Others: 200}
 				p.Plan(s.Plan)
 			}, Plan: plan.Options{PlanID: "recover-1", Made: "m", FailedStores: failed}})
 	if err != nil {

@@ -82,7 +82,8 @@ func addPartial(d *term.Doc, all []report.PartialTxn) {
 	}
 }
 
-// offerConsistent offers --to-ts consistent. Unless that is recommended, the offer needs --verbose.
+// offerConsistent offers --to-ts consistent. If check recommends another choice, the offer needs
+// --verbose.
 func (r CommandInfo) offerConsistent(d *term.Doc, p *plan.Plan, when string) {
 	c, gain := p.Verdict(), "consistent transactions"
 	switch {
@@ -93,7 +94,7 @@ func (r CommandInfo) offerConsistent(d *term.Doc, p *plan.Plan, when string) {
 	}
 	switch {
 	case c.Outage != nil && choice.Recommend(c.Outage).Kind != choice.Consistent:
-		d = d.Verbose()
+		d = r.placeOfOffers(d)
 	case !r.leavesChoicesToCheck(), when != "" && c.Torn > 0: // the rewind is the next step
 	case when == "" && r.WithT != nil: // addRecommendation prints the command
 		d = d.Verbose()

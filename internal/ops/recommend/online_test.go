@@ -23,7 +23,7 @@ func newServingWorld() *world {
 	now := time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 	end, lost := mvcc.FromTime(now, false), mvcc.FromTime(now.Add(-time.Hour), false)
 	w.outage = &report.Outage{LagIsProven: true, Stopped: lost, ConsistentTS: lost - 1,
-		Consistent: report.Tradeoff{Cures: 1, Deletes: 7000}, Newest: end}
+		Consistent: report.Tradeoff{Cures: 1, Others: 7000}, Newest: end}
 	w.stores, w.pds = w.stores[:1], nil
 	w.stores[0].Result.Running, w.Location.Kind = true, relocation.Same
 	w.Nodes.Live = &Live{Running: []string{"/s1"}, PDRuns: true,
@@ -71,7 +71,7 @@ var whyNotOnline = regexp.MustCompile(`do not use PD's online recovery: \w`)
 func TestObstaclesToOnlineRecovery(t *testing.T) {
 	const rewinds = "nothing was served"
 	for name, change := range map[string]func(*world){
-		rewinds:           func(w *world) { w.outage.Consistent.Deletes = 0 },
+		rewinds:           func(w *world) { w.outage.Consistent.Others = 0 },
 		"an old release":  func(w *world) { w.Nodes.Live.PD.ClusterVersion = "6.0.0" },
 		"no release":      func(w *world) { w.Nodes.Live.PD.ClusterVersion = "0.0.0" },
 		"a silent PD":     func(w *world) { w.Nodes.Live.PD = nil },

@@ -91,15 +91,17 @@ func TestTradeoffIsCounted(t *testing.T) {
 		}
 		return newer
 	}
-	const uncounted = -1
+	counted := report.Tradeoff{Cures: 1, Others: 30, Rows: 30}
+	ignored, uncounted := report.Tradeoff{Cures: 1, IgnoresSome: true}, report.Tradeoff{Cures: 1}
 	for name, c := range map[string]struct {
 		newer *report.NewerTxns
-		want  int64
+		want  report.Tradeoff
 	}{
-		"user data":             {commits(otherTable, 30, time.Minute), 30},
-		"a heartbeat":           {commits(otherTable, 1, time.Minute), 1},
-		"only TiDB's lease":     {commits(leaseTable, 30, time.Minute), 0},
-		"right after the stop":  {commits(otherTable, 30, 299*time.Second), 20},
+		"user data":             {commits(otherTable, 30, time.Minute), counted},
+		"stock":                 {commits(otherTable, 2, time.Minute), counted},
+		"right after the stop":  {commits(otherTable, 30, 299*time.Second), counted},
+		"a heartbeat":           {commits(otherTable, 1, time.Minute), ignored},
+		"only TiDB's lease":     {commits(leaseTable, 30, time.Minute), ignored},
 		"no answer":             {nil, uncounted},
 		"an old release counts": {&report.NewerTxns{Sample: new(txn.Sample)}, uncounted},
 	} {
@@ -111,7 +113,7 @@ func TestTradeoffIsCounted(t *testing.T) {
 				in.Stores[0].ToTS = options.ToTS
 				o := planOutage(t, in, options, c.newer)
 				if o.Stopped != stopped || o.Uncounted != (c.want == uncounted) ||
-					o.Consistent != (report.Tradeoff{Cures: 1, Deletes: max(c.want, 0)}) {
+					o.Consistent != c.want {
 					t.Errorf("%s, stores %d, T %d: %+v", name, stores, options.ToTS, o)
 				}
 			}
@@ -119,13 +121,52 @@ func TestTradeoffIsCounted(t *testing.T) {
 	}
 }
 
-// The logs name only the last transaction that a busy replica has missed in five minutes.
-func TestLongLagIsEstimatedByThePace(t *testing.T) {
+// A busy replica has missed five minutes, and the last transactions that it has missed are proven.
+func TestCuresAreEstimatedOnlyWhereNoLogReaches(t *testing.T) {
+	newer := &report.NewerTxns{Sample: new(txn.Sample), Changes: new(txn.Changes)}
+	for i := range 2000 {
+		commit := beforeOutage(0) - mvcc.TS(2*i)
+		newer.Changes.Add(append(keyrange.RowSpan(otherTable).Start, byte(i)), commit,
+			mvcc.Peeked{Type: mvcc.WritePut, StartTS: commit - 1})
+	}
+	const logsReach, shortLog = 10 * time.Minute, 11 * time.Second
+	for name, c := range map[string]struct {
+		proven  int
+		logHas  time.Duration
+		wasBusy bool
+		want    int64
+	}{
+		"the log shows that the other writes had one row": {11, logsReach, true, 11},
+		"the log has only the last ten seconds":           {11, shortLog, true, 11 + 10*29},
+		"one transaction shows no rate":                   {1, shortLog, true, 1},
+		"the replica may have been idle":                  {11, shortLog, false, 11},
+		"no more than the rewind deletes":                 {101, shortLog, true, 101 + 2000},
+	} {
+		in, options := newOutage(1, 2, 3)
+		in.Activity[0].Busy, in.Activity[0].PauseMS = c.wasBusy, 100
+		keys := in.Logged[0].Keys
+		in.Logged = nil
+		for i := range c.proven {
+			commit := beforeOutage(time.Second + time.Duration(i)*time.Millisecond)
+			in.Logged = append(in.Logged, &report.LoggedTxn{StoreID: 1, StartTS: commit - 1,
+				CommitTS: commit, Keys: keys, LogBegins: beforeOutage(c.logHas)})
+		}
+		got := planOutage(t, in, options, newer).Consistent
+		if got.Cures != c.want || got.Cures+got.Others != int64(c.proven)+2000 {
+			t.Errorf("%s: %+v, want %d cures", name, got, c.want)
+		}
+	}
+}
+
+// An earlier repair has proven that writes are missing, but no transaction is known to be partial.
+func TestMissingWritesAreNoCure(t *testing.T) {
 	in, options := newOutage(1, 2, 3)
-	in.Activity[0].Busy, in.Activity[0].PauseMS = true, 100
-	in.Logged[0].CommitTS = beforeOutage(time.Second)
-	in.Logged[0].StartTS = in.Logged[0].CommitTS - 1
-	if o := planOutage(t, in, options, nil); o.Consistent.Cures != 1500 {
+	in.Logged = nil
+	in.Stores[0].Earlier = &report.Consistency{TS: beforeOutage(time.Second),
+		Behind: report.Tables{Regions: 1},
+		Outage: &report.Outage{LagIsProven: true, Stopped: beforeOutage(0)}}
+	o := planOutage(t, in, options, nil)
+	if !o.LagIsProven || o.ConsistentTS == 0 || o.Consistent.Cures != 0 {
 		t.Errorf("%+v", o)
 	}
 }

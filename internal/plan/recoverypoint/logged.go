@@ -2,6 +2,7 @@ package recoverypoint
 
 import (
 	"bytes"
+	"cmp"
 	"maps"
 	"slices"
 
@@ -39,8 +40,16 @@ type Logged struct {
 	txns map[mvcc.TS]*LoggedTxn
 	// named has the keys that the prewrites of the current region name, by start_ts.
 	named map[mvcc.TS][]raftstate.Key
-	// region is the id of the current region. Prewrite empties named when the region changes.
+	// region is the id of the current region, and begins the first commit_ts in its log.
 	region uint64
+	begins mvcc.TS
+}
+
+// enter makes a region the current one.
+func (g *Logged) enter(region uint64) {
+	if g.region != region || g.named == nil {
+		g.region, g.begins, g.named = region, 0, map[mvcc.TS][]raftstate.Key{}
+	}
 }
 
 // LoggedTxn is a report.LoggedTxn with the evidence of its commit.
@@ -53,9 +62,7 @@ type LoggedTxn struct {
 // Prewrite takes a lock from a committed log entry of the region r. It remembers the keys outside
 // of r that the lock names, until Commit sees the commit of the transaction.
 func (g *Logged) Prewrite(r *raftstate.Region, l mvcc.Lock) {
-	if g.region != r.ID || g.named == nil {
-		g.region, g.named = r.ID, map[mvcc.TS][]raftstate.Key{}
-	}
+	g.enter(r.ID)
 	if l.Pessimistic() || !g.level.Keeps(l.StartTS) {
 		return
 	}
@@ -81,8 +88,10 @@ func addKey(keys []raftstate.Key, key []byte) []raftstate.Key {
 // the result if Prewrite has remembered keys for it in the same region. key is the encoded key of
 // the record, and applied tells whether the store has applied the entry.
 func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applied bool) {
+	g.enter(region)
+	g.begins = cmp.Or(g.begins, commit)
 	named := g.named[start]
-	if region != g.region || len(named) == 0 || !g.level.Keeps(start) {
+	if len(named) == 0 || !g.level.Keeps(start) {
 		return
 	}
 	delete(g.named, start)
@@ -97,7 +106,8 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 	}
 	t := g.txns[start]
 	if t == nil {
-		t = &LoggedTxn{LoggedTxn: report.LoggedTxn{StartTS: start, CommitTS: commit}}
+		t = &LoggedTxn{LoggedTxn: report.LoggedTxn{StartTS: start, CommitTS: commit,
+			LogBegins: g.begins}}
 		g.txns[start] = t
 		if applied {
 			t.Applied, _, _ = mvcc.DecodeBytes(key)

@@ -2,6 +2,7 @@ package recoverypoint
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -39,7 +40,9 @@ type tracedCommit struct {
 func (t *Trace) Prewrite(r *raftstate.Region, l mvcc.Lock) { t.open.Prewrite(r, l) }
 
 // Commit records a call of Logged.Commit.
-func (t *Trace) Commit(_ uint64, key []byte, start, commit mvcc.TS, applied bool) {
+func (t *Trace) Commit(region uint64, key []byte, start, commit mvcc.TS, applied bool) {
+	t.open.enter(region)
+	t.open.begins = cmp.Or(t.open.begins, commit)
 	if named := t.open.named[start]; len(named) > 0 {
 		delete(t.open.named, start)
 		c := tracedCommit{slices.Insert(named, 0, bytes.Clone(key)), start, commit, applied}
@@ -61,7 +64,7 @@ func (t *Trace) Bytes() int64 {
 
 // Replay has the effect of the recorded calls. They must be the first ones of their region.
 func (t *Trace) Replay(g *Logged) {
-	g.region, g.named = t.open.region, map[mvcc.TS][]raftstate.Key{}
+	g.region, g.begins, g.named = t.open.region, t.open.begins, map[mvcc.TS][]raftstate.Key{}
 	var c tracedCommit
 	for rest := t.commits; len(rest) > 0; {
 		c, rest = unpackCommit(rest, c)

@@ -86,6 +86,8 @@ type LoggedTxn struct {
 	CommitTS mvcc.TS `json:"commit_ts"`
 	// Keys are raw user keys outside of the region whose log names them.
 	Keys []raftstate.Key `json:"keys"`
+	// LogBegins is the first commit_ts in that log; 0 in reports of older versions.
+	LogBegins mvcc.TS `json:"log_begins_ts,omitempty"`
 }
 
 // Quiet tells whether the log shows that the region was idle after its last write. A leader

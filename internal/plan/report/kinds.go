@@ -114,8 +114,8 @@ type TimeQuery struct {
 // NewerTxns answers AskNewer.
 type NewerTxns struct {
 	Sample *txn.Sample `json:"newer,omitempty"`
-	// Changes has the rows of some of them. It is nil only in the answers of older releases.
-	Changes *txn.Changes `json:"changes,omitempty"`
+	// Changes has their tables and rows. It is nil only in the answers of older releases.
+	Changes *txn.Changes `json:"changed,omitempty"`
 }
 
 // AskDeleteRanges asks a store for the rows of mysql.gc_delete_range and gc_delete_range_done.

@@ -45,16 +45,20 @@ type Outage struct {
 	OnlyIndexesMissing map[mvcc.TS]bool `json:"-"`
 }
 
-// Tradeoff is the gain and the cost of a rewind. Both are estimates.
+// Tradeoff is the gain and the cost of a rewind. The cost may be missing if there is no gain.
 type Tradeoff struct {
 	// Cures counts the partially committed transactions that it deletes.
 	Cures int64 `json:"partial_transactions"`
-	// Deletes counts the consistent commits of user data that it deletes. Commits that change the
-	// same rows count once, so the heartbeat of a monitor is one commit.
-	Deletes int64 `json:"consistent_commits"`
+	// Others counts the other commits that it deletes, and Rows the rows that these have written.
+	Others int64 `json:"consistent_commits"`
+	Rows   int64 `json:"rows,omitempty"`
+	// IgnoresSome is true if it also deletes a heartbeat or TiDB's own commits, which do not count.
+	IgnoresSome bool `json:"ignores_some,omitempty"`
+	// Estimated is true if the commits are counted from a sample.
+	Estimated bool `json:"estimated,omitempty"`
 }
 
-// ShortRewind is the most that a recommendation deletes without a proof of lag.
+// ShortRewind is how far back a time counts as recent.
 const ShortRewind = time.Minute
 
 // IsRecent tells whether ts is at most ShortRewind before the newest commit.

@@ -92,6 +92,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 	} {
 		for torn, want := range []string{c.ifUnsure, c.ifTorn} {
 			plain := planned(report.Consistency{TS: ago(2 * time.Second), Torn: torn})
+			plain.Plan.Verdict().Outage.Unsynced = torn == 0 // or no rewind is recommended
 			all := Decide(Facts{Plain: plain}, c.rehearse)
 			described := Describe(all, commandOf)
 			if len(all) != 2 || described[1].Command != want || described[0].Advised {

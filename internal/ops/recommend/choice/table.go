@@ -1,6 +1,7 @@
 package choice
 
 import (
+	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -17,11 +18,11 @@ type Reason string
 const (
 	// Unsynced: the stores are snapshots of different moments, or a DR site that was not in sync.
 	Unsynced Reason = "unsynced"
-	// TooCostly: a rewind deletes too many consistent commits for what it cures.
+	// TooCostly: a rewind deletes too many commits for what it cures.
 	TooCostly Reason = "kept-serving"
 	// Uncounted: the stores have yet to count these commits.
 	Uncounted Reason = "uncounted"
-	// ProvenLag: the partial transactions outweigh these commits.
+	// ProvenLag: a rewind cures enough partial transactions for these commits.
 	ProvenLag Reason = "proven-lag"
 	// SuspectedLag: no partial transaction and no missing write is known.
 	SuspectedLag Reason = "suspected-lag"
@@ -37,47 +38,61 @@ type Recommendation struct {
 // if all regions are proven complete.
 func Recommend(o *report.Outage) Recommendation {
 	keep, consistent := RecoverFlags{Kind: KeepAll}, RecoverFlags{Kind: Consistent}
-	if o == nil || o.ConsistentTS == 0 && !o.IsPartial() {
-		return Recommendation{RecoverFlags: keep}
-	}
-	// First decide on the recent signs of lag. If there are older ones, that takes a Short rewind.
-	recent, effect := consistent, o.Consistent
-	if o.ShortTS != 0 {
-		recent, effect = RecoverFlags{Kind: Short, T: o.ShortTS}, o.Short
-	}
-	best, paid := Recommendation{keep, TooCostly}, report.Tradeoff{}
 	switch {
-	case o.Unsynced: // the replicas contradict each other, so no quorum proves a commit consistent
-		best, paid = Recommendation{recent, Unsynced}, effect
-	case o.Uncounted:
-		best.Reason = Uncounted
-	case isWorthwhile(effect):
-		best, paid = Recommendation{recent, ProvenLag}, effect
-	case o.LagIsProven, o.IsPartial(), effect.Deletes > 0: // a suspicion is no reason then
-	case o.IsRecent(max(o.ConsistentTS, o.ShortTS)):
-		best = Recommendation{recent, SuspectedLag}
-	default:
-		best.Reason = SuspectedLag
-	}
-	// The older signs must justify the further commits by themselves.
-	further := report.Tradeoff{Cures: o.Consistent.Cures - paid.Cures,
-		Deletes: o.Consistent.Deletes - paid.Deletes}
-	if !o.Uncounted && isWorthwhile(further) {
+	case o == nil || o.ConsistentTS == 0 && !o.IsPartial():
+		return Recommendation{RecoverFlags: keep}
+	case !o.Uncounted && isWorthwhile(furthestStep(o)):
 		return Recommendation{consistent, ProvenLag}
+	case o.Unsynced && o.ShortTS == 0: // no quorum shows that a later commit is consistent
+		return Recommendation{consistent, Unsynced}
+	case o.Unsynced:
+		return Recommendation{RecoverFlags{Kind: Short, T: o.ShortTS}, Unsynced}
+	case o.Uncounted:
+		return Recommendation{keep, Uncounted}
+	case rewindsShort(o):
+		return Recommendation{RecoverFlags{Kind: Short, T: o.ShortTS}, ProvenLag}
+	case o.LagIsProven || o.IsPartial():
+		return Recommendation{keep, TooCostly}
 	}
-	return best
+	return Recommendation{keep, SuspectedLag}
 }
 
-// mostPerCure is how many consistent commits the cure of one partial transaction may cost at most.
-const mostPerCure = 100
+// rewindsShort tells whether at least the Short rewind is recommended.
+func rewindsShort(o *report.Outage) bool {
+	return o.ShortTS != 0 && (o.Unsynced || isWorthwhile(o.Short))
+}
 
-// isWorthwhile tells whether a rewind cures enough for the consistent commits that it deletes.
-//
-// People can correct a few partial transactions in SQL, but not hundreds. So each one weighs as
-// many commits as there are partial transactions, up to mostPerCure: 3 outweigh 9 commits, and 200
-// outweigh 20,000.
+// furthestStep returns what the Consistent rewind adds to the best other choice. The cures of a
+// Short rewind do not justify the deletion of older commits.
+func furthestStep(o *report.Outage) report.Tradeoff {
+	t := o.Consistent
+	if rewindsShort(o) {
+		t.Cures = max(t.Cures-o.Short.Cures, 0) // estimates can be out of order
+		t.Others, t.Rows = max(t.Others-o.Short.Others, 0), t.Rows-o.Short.Rows
+	}
+	return t
+}
+
+// isWorthwhile tells whether a rewind cures enough for the commits that it deletes.
 func isWorthwhile(t report.Tradeoff) bool {
-	return t.Cures > 0 && t.Deletes <= t.Cures*min(t.Cures, mostPerCure)
+	return t.Cures > 0 && countDeleted(t) <= limitOfDeleted(t)
+}
+
+// rowsPerCommit is how many rows count as a commit, so that an import does not look cheap.
+const rowsPerCommit = 100
+
+// countDeleted returns the number of commits that a rewind deletes, with the partial ones.
+func countDeleted(t report.Tradeoff) int64 {
+	return max(t.Cures+t.Others, t.Rows/rowsPerCommit)
+}
+
+// limitOfDeleted returns how many commits a rewind may delete for its cures.
+func limitOfDeleted(t report.Tradeoff) int64 {
+	const correctable = 100 // people can correct so many partial transactions in SQL
+	if t.Cures > correctable {
+		return 100 * t.Cures
+	}
+	return 10 * t.Cures
 }
 
 // RecommendInstead returns the recommendation, if the plan p does something else.
@@ -101,24 +116,45 @@ func mayPreferRewind(p *plan.Plan) bool {
 	return recoverypoint.Cures(p) && (c.Torn > 0 || !slices.ContainsFunc(c.Refusals, risksRows))
 }
 
-// Explain returns the reason as a sentence without a full stop; "" if there is none.
+// Explain returns the reason as sentences without the last full stop; "" if there is none. They
+// have the figures that Recommend has compared.
 func (r Reason) Explain(o *report.Outage) string {
 	switch {
+	case r == "":
+		return ""
 	case r == Unsynced:
 		return "The stores are from different moments, or their site was not in sync"
-	case r == TooCostly && o.Consistent.Cures > 0:
-		return "A rewind would delete too many consistent commits for the partial transactions " +
-			"that it cures"
-	case r == TooCostly && o.Stopped == 0:
-		return "Only regions with a quorum show recent commits"
-	case r == TooCostly:
-		return "The regions with a quorum kept serving for " + humanize.Between(o.Stopped, o.Newest)
 	case r == Uncounted:
-		return "The consistent commits that a rewind would delete are not counted yet"
-	case r == ProvenLag:
-		return "The missing writes outweigh the consistent commits that the rewind deletes"
-	case r == SuspectedLag:
-		return "Replication lag is only suspected, which justifies a rewind of at most one minute"
+		return "The commits that a rewind would delete are not counted yet"
+	case r != ProvenLag || !rewindsShort(o):
+		return "A rewind " + describeTradeoff(o.Consistent)
 	}
-	return ""
+	return "A short rewind " + describeTradeoff(o.Short) + ". Going further back " +
+		describeTradeoff(furthestStep(o))
+}
+
+// describeTradeoff returns words such as "cures 32 partial transactions and deletes 182 commits
+// (limit 320)".
+func describeTradeoff(t report.Tradeoff) string {
+	if t.Cures == 0 {
+		return "cures no known partial transaction"
+	}
+	about, whose, comparison := "", "", "over the limit of"
+	if t.Estimated {
+		about = "about "
+	}
+	if t.IgnoresSome {
+		whose = "user "
+	}
+	if isWorthwhile(t) {
+		comparison = "limit"
+	}
+	deleted := about + humanize.Count(countDeleted(t), whose+"commit", whose+"commits")
+	if countDeleted(t) > t.Cures+t.Others {
+		deleted = fmt.Sprintf("about %s rows, which count as %s commits", humanize.Number(t.Rows),
+			humanize.Number(countDeleted(t)))
+	}
+	return fmt.Sprintf("cures %s and deletes %s (%s %s)",
+		about+humanize.Count(t.Cures, "partial transaction", "partial transactions"), deleted,
+		comparison, humanize.Number(limitOfDeleted(t)))
 }

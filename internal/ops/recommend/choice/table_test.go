@@ -19,36 +19,50 @@ func TestRecommend(t *testing.T) {
 		}
 		return ago(d)
 	}
-	type cost = [2]int64 // Cures and Deletes
+	type cost = [3]int64 // Cures, Others and Rows
+	tradeoff := func(c cost) report.Tradeoff {
+		return report.Tradeoff{Cures: c[0], Others: c[1], Rows: c[2]}
+	}
 	for name, c := range map[string]struct {
 		stopped, consistent, short time.Duration
 		ofConsistent, ofShort      cost
 		want, ifUnsynced           Kind
+		says                       string
 	}{
-		"a sudden loss":           {0, 2 * s, never, cost{}, cost{}, Consistent, Consistent},
-		"a suspicion of a minute": {0, m, never, cost{}, cost{}, Consistent, Consistent},
-		"a longer one":            {0, m + s, never, cost{}, cost{}, KeepAll, Consistent},
-		"an old and a new one":    {0, 5 * m, 2 * s, cost{}, cost{}, Short, Short},
-		"30 s of service":         {30 * s, 32 * s, never, cost{0, 9}, cost{}, KeepAll, Consistent},
-		"T misses the outage":     {h, 2 * s, never, cost{}, cost{}, KeepAll, Consistent},
-		"only idle regions":       {never, 2 * s, never, cost{}, cost{}, KeepAll, Consistent},
-		"only TiDB commits":       {h, h + s, never, cost{1, 0}, cost{}, Consistent, Consistent},
-		"a heartbeat":             {h, h + s, never, cost{200, 1}, cost{}, Consistent, Consistent},
-		"a long lag":              {0, h, never, cost{200, 20000}, cost{}, Consistent, Consistent},
-		"and more service":        {0, h, never, cost{200, 20001}, cost{}, KeepAll, Consistent},
-		"a few, little service":   {h, h + s, never, cost{3, 9}, cost{}, Consistent, Consistent},
-		"a few, and more":         {h, h + s, never, cost{3, 10}, cost{}, KeepAll, Consistent},
-		"a late third loss":       {0, h, 2 * s, cost{1, 7000}, cost{}, KeepAll, Short},
-		"that tears many":         {0, h, 2 * s, cost{201, 7000}, cost{200, 0}, Short, Short},
-		"both do": {0, h, 2 * s, cost{400, 7000}, cost{200, 0},
-			Consistent, Consistent},
+		"a sudden loss": {0, 2 * s, never, cost{}, cost{}, KeepAll, Consistent,
+			"A rewind cures no known partial transaction"},
+		"an old suspicion and a new one": {0, 5 * m, 2 * s, cost{}, cost{}, KeepAll, Short,
+			"no known"},
+		"T misses the outage": {h, 2 * s, never, cost{}, cost{}, KeepAll, Consistent, "no known"},
+		"only idle regions": {never, 2 * s, never, cost{}, cost{}, KeepAll, Consistent,
+			"no known"},
+		"a few, and little service": {h, h + s, never, cost{3, 27}, cost{}, Consistent, Consistent,
+			"A rewind cures 3 partial transactions and deletes 30 commits (limit 30)"},
+		"a few, and more": {h, h + s, never, cost{3, 28}, cost{}, KeepAll, Consistent,
+			"cures 3 partial transactions and deletes 31 commits (over the limit of 30)"},
+		"a short time is not cheap": {0, 2 * s, never, cost{1, 9114}, cost{}, KeepAll, Consistent,
+			"1 partial transaction and deletes 9,115 commits"},
+		"a hundred can be corrected": {0, h, never, cost{100, 901}, cost{}, KeepAll, Consistent,
+			"1,001 commits (over the limit of 1,000)"},
+		"more cannot": {0, h, never, cost{101, 9999}, cost{}, Consistent, Consistent,
+			"10,100 commits (limit 10,100)"},
+		"but have a limit": {0, h, never, cost{101, 10000}, cost{}, KeepAll, Consistent,
+			"10,101 commits (over the limit of 10,100)"},
+		"an import": {h, h + s, never, cost{3, 8, 80000}, cost{}, KeepAll, Consistent,
+			"80,000 rows, which count as 800 commits"},
+		"a late third loss": {0, h, 2 * s, cost{1, 7000}, cost{}, KeepAll, Short, "7,001 commits"},
+		"that tears many": {0, h, 2 * s, cost{201, 7000}, cost{200, 0}, Short, Short,
+			"200 commits (limit 20,000). Going further back cures 1 partial " +
+				"transaction and deletes 7,001 commits (over"},
+		"both do": {0, h, 2 * s, cost{400, 7000}, cost{200, 0}, Consistent, Consistent,
+			"further back cures 200 partial transactions and deletes 7,200 commits (limit"},
 	} {
 		o := report.Outage{Newest: end, Stopped: at(c.stopped), ConsistentTS: at(c.consistent),
 			ShortTS: at(c.short), LagIsProven: c.ofConsistent[0] > 0,
-			Consistent: report.Tradeoff{Cures: c.ofConsistent[0], Deletes: c.ofConsistent[1]},
-			Short:      report.Tradeoff{Cures: c.ofShort[0], Deletes: c.ofShort[1]}}
-		if got := Recommend(&o); got.Kind != c.want || got.Reason.Explain(&o) == "" {
-			t.Errorf("%s: %+v, want %s", name, got, c.want)
+			Consistent: tradeoff(c.ofConsistent), Short: tradeoff(c.ofShort)}
+		got := Recommend(&o)
+		if said := got.Reason.Explain(&o); got.Kind != c.want || !strings.Contains(said, c.says) {
+			t.Errorf("%s: %s, want %s: %s", name, got.Kind, c.want, said)
 		}
 		comparePreviews(t, name, &o)
 		o.Unsynced = true
@@ -93,6 +107,7 @@ func TestNoPromiseAfterASignOfLag(t *testing.T) {
 	for silent := range 2 {
 		r := planned(report.Consistency{TS: ago(time.Second),
 			Silent: report.Tables{Regions: silent}})
+		r.Plan.Verdict().Outage.Unsynced = true
 		for _, all := range [][]Choice{DecideUnrehearsed(UnknownOutcome(), r.Plan, false),
 			Decide(Facts{Plain: r}, func(RecoverFlags) DryRun { return r })} {
 			if got := screen(all); strings.Contains(got, "last consistent time") != (silent == 0) {

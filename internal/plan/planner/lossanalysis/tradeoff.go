@@ -1,7 +1,6 @@
 package lossanalysis
 
 import (
-	"cmp"
 	"slices"
 	"time"
 
@@ -9,17 +8,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
-	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file counts what a rewind cures, and what it costs. A commit after the recovery point is one
-// of three:
-//
-//	partial     it is known to be missing a key
-//	in doubt    it is from the moments in which the lagging replicas stopped; see doubtEnds
-//	consistent  any other one
+// This file counts the two figures of a report.Tradeoff: the partial transactions that a rewind
+// cures, and the commits that it deletes.
 
 // weighRewinds sets the Tradeoffs of an outage, or Uncounted if it has to ask the stores.
 func (la *Analysis) weighRewinds(verdict *report.Consistency) {
@@ -27,92 +21,92 @@ func (la *Analysis) weighRewinds(verdict *report.Consistency) {
 	if o.ConsistentTS == 0 || o.Unsynced && o.ShortTS == 0 {
 		return // there is no choice
 	}
-	o.Consistent.Cures = la.countCures(o.ConsistentTS)
-	if verdict.TornSince > o.ConsistentTS { // an earlier repair may have removed their traces
+	o.Consistent.Cures = la.countKnownCures(o.ConsistentTS)
+	if la.inheritedCurableTS() > o.ConsistentTS { // the earlier repair has removed their traces
 		o.Consistent.Cures = max(o.Consistent.Cures, int64(verdict.Torn))
 	}
-	if o.LagIsProven && !o.IsTooLate(o.ConsistentTS) { // a missing write counts as one
-		o.Consistent.Cures = max(o.Consistent.Cures, 1)
-	}
-	if o.ShortTS != 0 {
-		o.Short.Cures = la.countCures(o.ShortTS)
-	}
-
-	// Ask only if the count can decide something.
-	earliest := o.ConsistentTS
 	if o.Consistent.Cures == 0 {
-		earliest = max(earliest, o.ShortTS)
-		if o.IsPartial() || !o.IsRecent(earliest) {
-			return
-		}
+		return // no count can speak for a rewind
 	}
-	if doubtEnds(o, earliest) >= o.Newest {
-		return
-	}
-	// This is the question for the price. A job moves the recovery point only by seconds.
-	from := cmp.Or(verdict.TS, o.ConsistentTS)
 	if !verdict.Unanswered { // other answers can still move the time
-		la.askPrice(from, decide.AnswerOptional)
+		la.askPrice(o.ConsistentTS, decide.AnswerOptional)
 	}
-	q := la.priceQuestion(from)
+	q := la.priceQuestion(o.ConsistentTS)
 	answers := la.Answers(q.ID)
 	o.Uncounted = !la.IsAnswered(q) || slices.ContainsFunc(answers,
 		func(a *report.Answer) bool { return report.AskNewer.Value(a).Changes == nil })
 	if o.Uncounted {
 		return
 	}
-	o.Consistent.Deletes = la.countConsistent(o, answers, o.ConsistentTS)
+	o.Consistent = la.countTradeoff(o, o.ConsistentTS, o.Consistent.Cures, answers)
 	if o.ShortTS != 0 {
-		o.Short.Deletes = la.countConsistent(o, answers, o.ShortTS)
+		o.Short = la.countTradeoff(o, o.ShortTS, la.countKnownCures(o.ShortTS), answers)
 	}
 }
 
-// doubtEnds returns the time up to which the commits after t may be partial without a trace. That
-// is shortly after the last write to a region that may lag, but at most a minute after t: a longer
-// lag leaves traces, from which countCures estimates it.
-func doubtEnds(o *report.Outage, t mvcc.TS) mvcc.TS {
-	after := func(ts mvcc.TS, d time.Duration) mvcc.TS {
-		return mvcc.FromTime(ts.Time().Add(d), true)
-	}
-	return min(after(max(o.Stopped, t), recoverypoint.SuspicionPrice), after(t, report.ShortRewind))
-}
-
-// countCures estimates the partial transactions that committed after t.
-//
-// TiKV truncates raft logs within seconds, so the known ones of a long lag are only the last few.
-// But a busy replica that is missing a late commit has also missed the writes before it, at no less
-// than the slowest pace that it has shown.
-func (la *Analysis) countCures(t mvcc.TS) int64 {
-	known, lastMissing := map[mvcc.TS]bool{}, map[*decide.AssignedRange]mvcc.TS{}
-	for _, tear := range la.Tears {
-		if x := tear.Assigned; tear.CommitTS > t {
-			known[tear.StartTS], lastMissing[x] = true, max(lastMissing[x], tear.CommitTS)
-		}
-	}
-	const timestampsPerTxn = 2
-	var missed int64
-	for x, last := range lastMissing {
-		if !x.HasReplica() || x.Replica.Quiet() {
-			continue
-		}
-		if a := la.Activity(x); a.Busy && last > a.Mark {
-			lag := last.Time().Sub(max(a.Mark, t).Time())
-			missed += lag.Milliseconds() / (timestampsPerTxn * max(int64(a.PauseMS), 1))
-		}
-	}
-	return max(int64(len(known)), missed)
-}
-
-// countConsistent returns report.Tradeoff.Deletes for a rewind to t, from the answers to AskNewer.
-func (la *Analysis) countConsistent(o *report.Outage, answers []*report.Answer, t mvcc.TS) int64 {
-	since := doubtEnds(o, t)
-	var all txn.Changes
+// countTradeoff returns the effect of a rewind to t, from the answers to AskNewer. known is the
+// number of proven partial transactions after t.
+func (la *Analysis) countTradeoff(o *report.Outage, t mvcc.TS, known int64,
+	answers []*report.Answer) report.Tradeoff {
+	var others txn.Changes
+	hasTiDB := false
 	for _, a := range answers {
-		all.Join(report.AskNewer.Value(a).Changes, func(table int64, start, commit mvcc.TS) bool {
-			return commit > since && !o.Partial[start] && la.isUserData(table)
+		others.Join(report.AskNewer.Value(a).Changes, func(table int64, start, commit mvcc.TS) bool {
+			isOther, isOfUser := commit > t && !o.Partial[start], la.isUserData(table)
+			hasTiDB = hasTiDB || isOther && !isOfUser
+			return isOther && isOfUser
 		})
 	}
-	return all.CountDistinct()
+	n := others.Count()
+	hidden := min(la.estimateHiddenCures(t), n.Commits)
+	return report.Tradeoff{Cures: known + hidden, Others: n.Commits - hidden, Rows: n.Rows,
+		Estimated: n.Estimated || hidden > 0, IgnoresSome: hasTiDB || n.Beats > 0}
+}
+
+// findCures returns a tear of each transaction that a rewind to t cures. Keys without a replica are
+// missing at any T, and those that the repair fetches from another store need no rewind.
+func (la *Analysis) findCures(t mvcc.TS) map[mvcc.TS]*decide.Tear {
+	byStart := map[mvcc.TS]*decide.Tear{}
+	for i := range la.Tears {
+		tear, x := &la.Tears[i], la.Tears[i].Assigned
+		if tear.CommitTS > t && x.HasReplica() && !la.GainsRows[string(x.Start)] {
+			byStart[tear.StartTS] = tear
+		}
+	}
+	return byStart
+}
+
+func (la *Analysis) countKnownCures(t mvcc.TS) int64 { return int64(len(la.findCures(t))) }
+
+// estimateHiddenCures estimates the partial transactions after t whose proof TiKV has truncated
+// from the raft logs. If a busy replica has missed 60 seconds, and a log has only the last 3 of
+// them, each partial transaction in that log stands for 19 earlier ones. A single one shows no
+// rate, so the one with the largest share is left out.
+func (la *Analysis) estimateHiddenCures(t mvcc.TS) int64 {
+	const leastCovered = 3 * time.Second // how often TiKV truncates a log, by default
+	cures, lagEnds := la.findCures(t), map[*decide.AssignedRange]mvcc.TS{}
+	for _, tear := range cures {
+		lagEnds[tear.Assigned] = max(lagEnds[tear.Assigned], tear.CommitTS)
+	}
+	logBegins := map[mvcc.TS]mvcc.TS{}
+	for _, logged := range la.Reports.Logged {
+		if start := logged.StartTS; cures[start] != nil {
+			logBegins[start] = olderNonZero(logBegins[start], logged.LogBegins)
+		}
+	}
+	const one = 1000 // a sum of integers does not depend on their order
+	var sum, largest int64
+	for start, begins := range logBegins {
+		x := cures[start].Assigned
+		a, end := la.Activity(x), lagEnds[x].Time()
+		if begins == 0 || !a.Busy || x.Replica.Quiet() {
+			continue // an idle replica may have missed nothing for most of its silence
+		}
+		lag, covered := end.Sub(max(a.Mark, t).Time()), max(end.Sub(begins.Time()), leastCovered)
+		share := one * max(lag-covered, 0).Milliseconds() / covered.Milliseconds()
+		sum, largest = sum+share, max(largest, share)
+	}
+	return (sum - largest) / one
 }
 
 // isUserData tells whether applications write the keys of a table of txn.Changes.
