@@ -106,14 +106,20 @@ func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd, after aftermath)
 	l.pace = 100 * time.Millisecond
 	writeBoth(choose(r, []int{3, 20})) // only 20 make the region busy
 	l.stores[survivor].cutOff = map[uint64]mvcc.TS{l.logOf(cut).ID: l.now}
+	for i := range after.loneWrites {
+		l.transact([]rowWrite{{cut, fmt.Sprint("lone ", i)}})
+	}
 	writeBoth(l.partial.missed)
 	l.partial.partial = slices.Clone(l.commits[len(l.commits)-l.partial.missed:])
 
-	const commits = 20
-	l.pace = l.partial.wait / (2 * commits) // each takes two timestamps
+	commits := 20
 	if after.onlyHeartbeat {
 		healthy = healthy[:1]
+	} else if after.sellsStock {
+		articles := l.logOf(choose(r, healthy)).rows
+		commits, healthy = 200, articles[:min(len(articles), 3)]
 	}
+	l.pace = l.partial.wait / time.Duration(2*commits) // each takes two timestamps
 	for i := range commits {
 		row := choose(r, healthy)
 		l.transact([]rowWrite{{row, fmt.Sprint("healthy ", i)}})
@@ -173,6 +179,12 @@ func (p *partialOutage) String() string {
 		p.wait, p.missed, p.isProven)
 	if p.after.onlyHeartbeat {
 		s += ", only of a heartbeat row"
+	}
+	if p.after.sellsStock {
+		s += ", only of the stock of a few articles"
+	}
+	if n := p.after.loneWrites; n > 0 {
+		s += fmt.Sprintf(", after %d missed commits of one row", n)
 	}
 	if p.quiet.length != 0 {
 		s += fmt.Sprintf(", then quiet for %s (logs are compacted: %t)", p.quiet.length,

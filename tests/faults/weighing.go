@@ -3,7 +3,6 @@ package faults
 import (
 	"math/rand/v2"
 	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -12,13 +11,28 @@ import (
 // partial transactions. This file adds the events that make the first look cheaper or dearer than
 // it is, and compares the recommended choice with the true cost of both.
 
-const costlierChoice findingKind = "check recommends the costlier choice"
+const (
+	costlierChoice findingKind = "check recommends the costlier choice"
+	falseFigure    findingKind = "a figure of the recommendation is false"
+)
+
+var (
+	noProof = newExcuse("tear-without-proof",
+		"partial transactions stay, because no raft log names their missing keys")
+	fewProofs = newExcuse("tears-above-cap",
+		"partial transactions stay, because a shrunken cap lets the stores report only a few")
+)
 
 // aftermath varies a partialOutage. The zero value changes nothing.
 type aftermath struct {
 	missed int // replaces partialOutage.missed
 	// onlyHeartbeat: all commits of the wait update one row.
 	onlyHeartbeat bool
+	// sellsStock: the wait has many commits, which update a few rows of one table.
+	sellsStock bool
+	// loneWrites counts the commits of one row that the lagging replica misses first. They are
+	// lost with either choice.
+	loneWrites int
 	// At the end of the wait, a third store dies, or a raft log gets a bad bit.
 	losesStore, damagesLog bool
 }
@@ -31,6 +45,12 @@ func drawAftermath(r *rand.Rand) aftermath {
 	if !a.onlyHeartbeat || oneIn(r, 2) {
 		a.losesStore = oneIn(r, 2)
 		a.damagesLog = !a.losesStore
+	}
+	if !a.onlyHeartbeat {
+		a.sellsStock = oneIn(r, 3)
+		if oneIn(r, 3) {
+			a.loneWrites = 100
+		}
 	}
 	return a
 }
@@ -56,57 +76,93 @@ func (o *outage) addLateFault(r *rand.Rand, lagging int, lost []int) {
 		store: store, copyTo: -1, seed: r.Uint64()})
 }
 
-// judgeChoice finds a recommendation that is clearly the costlier one. Between these two bounds,
-// either choice is right:
-//   - A rewind must not delete the commits of more than ten rows for each transaction that it
-//     cures. If it cures more than ten, it may delete that many rows for each.
-//   - Proven partial transactions must not stay if they outnumber these rows.
+// judgeChoice compares the recommended repair, and its two figures, with the true history:
+//   - A rewind must cure a partial transaction, and delete at most ten commits for each.
+//   - Partial transactions must not stay if a rewind to well before the lag is as cheap.
 func (v *verdict) judgeChoice() {
-	const lostStores, few = 2, 10
+	const lostStores, mostPerCure = 2, 10
 	p := v.life.partial
 	if p == nil || !v.pastes || len(v.repairs) == 0 {
 		return
 	}
-	hasLateFault := len(v.landed) > lostStores
-	if hasLateFault && p.after == (aftermath{}) {
+	if len(v.landed) > lostStores && p.after == (aftermath{}) {
 		return // any other fault can be the reason for the choice
 	}
-	rows, cured := v.costOfRewind(v.at)
-	// After a late fault, no file shows that the commits of the last minute are consistent.
-	last := p.served[len(p.served)-1].commit
-	isInDoubt := hasLateFault && v.at >= before(last, time.Minute)
-	if rows > cured*max(cured, few) && !isInDoubt {
-		v.find(costlierChoice, "it deletes the commits of %d rows, and cures %d transactions", rows,
-			cured)
+	held := map[mvcc.TS]bool{}
+	for _, h := range v.holdings() {
+		for _, commit := range h.has {
+			held[commit] = true
+		}
 	}
-	rows, all := v.costOfRewind(0)
-	if caps := v.life.age.caps; caps != 0 {
-		all = min(all, caps) // the stores report no more proofs
+	chosen := v.costOfRewind(v.at, held)
+	if v.at != mvcc.MaxTS && (chosen.cured == 0 || chosen.least > mostPerCure*chosen.cured) {
+		v.find(costlierChoice, "it deletes %d commits, and cures %d transactions", chosen.least,
+			chosen.cured)
 	}
-	if left := all - cured; left > rows && v.readStatements()[0].Plan.Consistency.Torn > 1 {
-		v.find(costlierChoice, "it keeps %d partial transactions, for the commits of %d rows", left,
-			rows)
+	c := v.readStatements()[0].Plan.Consistency
+	if o := c.Outage; o != nil && o.Consistent.Cures > 0 && !o.Uncounted {
+		said, truth := o.Consistent, v.costOfRewind(o.ConsistentTS, held)
+		deleted := int(said.Cures + said.Others)
+		if int(said.Cures) > truth.cured || deleted < truth.least || deleted > truth.most {
+			v.find(falseFigure, "%+v, and in truth %+v", said, truth)
+		}
+	}
+	lag, _ := v.firstLag()
+	full := v.costOfRewind(before(lag, mostWithoutLag), held)
+	if full.cured > chosen.cured && full.most <= mostPerCure*full.cured &&
+		!v.excuses(noProof, c.Torn == 0 && p.hidesProof()) &&
+		!v.excuses(fewProofs, v.life.age.caps != 0 && full.most > mostPerCure*c.Torn) {
+		v.find(costlierChoice, "it keeps %d partial transactions, for at most %d commits",
+			full.cured-chosen.cured, full.most)
 	}
 }
 
-// costOfRewind counts the rows of the wait whose commits a rewind deletes, and the partial
-// transactions that it cures. A commit of which no survivor has a key is gone with either choice.
-func (v *verdict) costOfRewind(t mvcc.TS) (rows, cured int) {
-	holdings := v.holdings()
-	isDeleted := func(commit mvcc.TS) bool {
-		return commit > t && slices.ContainsFunc(holdings,
-			func(h holding) bool { return slices.Contains(h.has, commit) })
-	}
-	deleted := map[string]bool{}
-	for _, c := range v.life.partial.served {
-		if isDeleted(c.commit) {
-			deleted[c.row] = true
+// hidesProof tells whether the raft logs can be without the keys of the missed transactions.
+func (p *partialOutage) hidesProof() bool {
+	return !p.isProven || p.quiet.compactsLogs || p.after.damagesLog
+}
+
+// cost is the effect of a rewind. It deletes between least and most commits of applications: the
+// program may take one row of any load for a heartbeat, and must do so if it is the only one.
+type cost struct{ cured, least, most int }
+
+// costOfRewind returns the true cost of a rewind to t. held has the commits of which a survivor has
+// a key. Any other commit is gone with either choice.
+func (v *verdict) costOfRewind(t mvcc.TS, held map[mvcc.TS]bool) (c cost) {
+	p, deleted := v.life.partial, map[mvcc.TS]bool{}
+	// The fixture ends with log entries that are not known to be committed, and held lacks them.
+	maybeLogged := map[mvcc.TS]bool{} // by start_ts
+	for row, versions := range v.life.history {
+		for _, x := range versions {
+			switch {
+			case x.commit <= t, v.life.hasSchema && row[0] == 'm':
+			case held[x.commit]:
+				deleted[x.commit] = true
+			case x.commit <= v.life.end:
+				maybeLogged[x.start] = true
+			}
 		}
 	}
-	for _, commit := range v.life.partial.partial {
-		if isDeleted(commit) {
-			cured++
+	for w := range v.life.undecided {
+		if t < v.life.end {
+			maybeLogged[w.start] = true
 		}
 	}
-	return len(deleted), cured
+	for _, commit := range p.partial {
+		if deleted[commit] {
+			c.cured++
+		}
+	}
+	ofRow, beats := map[string]int{}, 0
+	for _, x := range p.served {
+		if deleted[x.commit] && !p.after.sellsStock {
+			ofRow[x.row]++
+			beats = max(beats, ofRow[x.row])
+		}
+	}
+	c.least, c.most = len(deleted)-beats, len(deleted)+len(maybeLogged)
+	if p.after.onlyHeartbeat {
+		c.most -= beats
+	}
+	return c
 }
