@@ -1,6 +1,7 @@
 package resume
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"slices"
@@ -151,14 +152,16 @@ func (r *run) save() error {
 			r.saved.StepRuns[i] = s.Run
 		}
 	}
-	b, err := json.Marshal(r.saved)
-	if err == nil && len(b) < 1<<20 { // else it has many placement rules, and nobody reads it
-		b, err = json.MarshalIndent(r.saved, "", "  ")
-	}
-	if err != nil {
+	var text, indented bytes.Buffer
+	if err := json.NewEncoder(&text).Encode(r.saved); err != nil {
 		return err
 	}
-	b = append(b, '\n')
+	b := text.Bytes()
+	// A larger state has hundreds of placement rules. Nobody reads it, and each step writes it.
+	const readable = 64 << 10
+	if len(b) < readable && json.Indent(&indented, b, "", "  ") == nil {
+		b = indented.Bytes()
+	}
 	if err := r.writeState(b); err != nil {
 		return err
 	}
