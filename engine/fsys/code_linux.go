@@ -1,6 +1,8 @@
 package fsys
 
 import (
+	"bufio"
+	"bytes"
 	"fmt"
 	"os"
 	"strings"
@@ -12,19 +14,24 @@ import (
 // initialisers of libraries touch much that no command needs. A page that is needed again comes
 // back from the page cache.
 func ReleaseCode() {
-	smaps, err := os.ReadFile("/proc/self/smaps")
+	smaps, err := os.Open("/proc/self/smaps")
 	if err != nil {
 		return
 	}
+	defer smaps.Close()
 	var start, end uintptr
 	readOnlyFile := false // the mapping from start to end shows a file, and is not writable
-	for line := range strings.Lines(string(smaps)) {
-		switch f := strings.Fields(line); {
-		case len(f) >= 5 && strings.Contains(f[0], "-"): // the first line of a mapping
-			addresses, permissions, inode := f[0], f[1], f[4]
-			_, err := fmt.Sscanf(addresses, "%x-%x", &start, &end)
+	// The file can have 30,000 lines. To split each would make megabytes of garbage.
+	for lines := bufio.NewScanner(smaps); lines.Scan(); {
+		name, value, _ := bytes.Cut(lines.Bytes(), []byte(" "))
+		switch {
+		case bytes.Contains(name, []byte("-")): // the first line of a mapping
+			var permissions, offset, device, inode string
+			_, err := fmt.Sscanf(lines.Text(), "%x-%x %s %s %s %s", &start, &end, &permissions,
+				&offset, &device, &inode)
 			readOnlyFile = err == nil && !strings.Contains(permissions, "w") && inode != "0"
-		case readOnlyFile && len(f) > 1 && f[0] == "Anonymous:" && f[1] == "0":
+		case readOnlyFile && string(name) == "Anonymous:" &&
+			bytes.HasSuffix(value, []byte(" 0 kB")):
 			// Without anonymous pages (relocations, breakpoints), the mapping equals its file.
 			_, _, _ = unix.Syscall(unix.SYS_MADVISE, start, end-start, unix.MADV_DONTNEED)
 		}
