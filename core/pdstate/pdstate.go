@@ -109,8 +109,6 @@ type ClusterState struct {
 	DefaultAddPeer float64 `json:"default_add_peer,omitempty"`
 	// GCSafePoint is the highest safe point that GC may have used. Reports and plans lack it.
 	GCSafePoint mvcc.TS `json:"-"`
-	// GCSafePointKnown is false if a higher one may be lost. Reports and plans lack it.
-	GCSafePointKnown bool `json:"-"`
 	// LowSpaceRatio is how full a store may be for PD to add replicas to it; 0: unknown.
 	LowSpaceRatio float64 `json:"-"`
 	// ClusterVersion is the oldest release of TiKV in the cluster. PD refuses older ones.

@@ -92,7 +92,7 @@ func Join(ks []*MemberState) (Comparison, *Evidence, error) {
 		records = append(records, k.Regions()...)
 	}
 	e.Regions = newestRegions(records)
-	e.GCSafePoint, e.GCSafePointKnown = e.SafePoint.TS, e.SafePointKnown
+	e.GCSafePoint = e.SafePoint.TS
 	return c, e, nil
 }
 
