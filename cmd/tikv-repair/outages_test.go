@@ -363,6 +363,7 @@ func TestSeedsOfTiredOperators(t *testing.T) {
 	for name, seed := range map[string]string{
 		"resume starts replicas that differ in old rows": "tired:175",
 		"an old version has a wrong gc_fence":            "young:nolull:tired:12220246/1,2,4",
+		"a snapshot brings cured damage back":            "young:nolull:tired:7/1,3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
