@@ -46,6 +46,16 @@ type Repair struct {
 	Stores    []uint64
 }
 
+func repairOf(p *plan.Plan) Repair {
+	r := Repair{ID: p.PlanID, ClusterID: p.ClusterID}
+	for _, part := range p.Stores {
+		if !part.Idle() {
+			r.Stores = append(r.Stores, part.StoreID)
+		}
+	}
+	return r
+}
+
 // Clearance is the permission for a Start.
 type Clearance struct {
 	// Stores are the ids of the stores that have passed.
@@ -119,16 +129,9 @@ func (r *run) clearStart(ctx context.Context) error {
 		s.Dirs = append(s.Dirs, without(r.Cluster.Surveyed, s.Dirs)...)
 	}
 	s.RevivesPD = r.Launcher != nil || r.isolatesStoppedPD
-	s.HasClusterRepair, s.IsEntireAndUnrepaired = r.Cluster.HasClusterRepair, r.onlyPD != nil
+	s.Repair, s.IsEntireAndUnrepaired = r.planned, r.onlyPD != nil
+	s.HasClusterRepair = r.Cluster.HasClusterRepair || r.planned.ID != ""
 	recorded := r.appliedDirs
-	if p := r.outlineOfPlan; p != nil {
-		s.Repair, s.HasClusterRepair = Repair{ID: p.PlanID, ClusterID: p.ClusterID}, true
-		for _, part := range p.Stores {
-			if !part.Idle() {
-				s.Repair.Stores = append(s.Repair.Stores, part.StoreID)
-			}
-		}
-	}
 	if m := r.findContinued(); m != nil {
 		m.describeStart(&s)
 		recorded = append(slices.Clone(m.Dirs), without(recorded, m.Dirs)...)
@@ -180,7 +183,7 @@ func (r *run) findContinued() *savedState {
 	case m == nil || m.Finished != "":
 		return nil
 	case r.onlyPD != nil && r.onlyPD.PlanID != m.PlanID,
-		r.outlineOfPlan != nil && r.outlineOfPlan.PlanID != m.PlanID,
+		r.planned.ID != "" && r.planned.ID != m.PlanID,
 		last.RepairID != "" && !last.IsInService && last.RepairID != m.PlanID,
 		r.Cluster.Phase == undo.Done && r.Cluster.Holders[m.PlanID] == nil && !m.isOfOnlyPD():
 		return nil // another repair has come since

@@ -110,7 +110,9 @@ type run struct {
 	// that of an earlier run; nil if there is none. prepare makes a new one for a new repair.
 	saved *savedState
 	stateFiles
-	// outlineOfPlan is that of Options.Plan; nil without one.
+	// planned is the repair of Options.Plan; zero without one. outlineOfPlan can be large, so the
+	// run keeps it only until it has its steps.
+	planned       Repair
 	outlineOfPlan *undo.Outline
 	// appliedDirs are the directories of this machine that the results of apply name.
 	appliedDirs []string
@@ -176,6 +178,7 @@ func Run(ctx context.Context, fs fsys.FS, o Options) (*Result, error) {
 		if r.outlineOfPlan, err = undo.ReadOutline(fs, r.Plan); err != nil {
 			return nil, err
 		}
+		r.planned = repairOf(r.outlineOfPlan.Plan)
 	}
 	if err := r.readStates(); err != nil {
 		return nil, err
@@ -216,6 +219,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.ClusterState)
 	if err := r.prepare(ctx, live); err != nil {
 		return nil, err
 	}
+	r.outlineOfPlan = nil
 	r.upgradeSteps(live)
 	r.addStartOfTiDB()
 	if r.clearance != nil && r.saved.Finished == "" { // a continued run may have accepted more

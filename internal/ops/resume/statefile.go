@@ -181,12 +181,9 @@ func (o owner) selectOwn(all []stateFile) []stateFile {
 }
 
 func (r *run) owner() owner {
-	o := owner{deployment: r.Deployment, dirs: slices.Concat(r.Dirs, r.ResultDirs), url: r.pd.URL(),
-		repairID: r.Cluster.RepairID, hasMoved: r.Location.HasMoved()}
-	if r.outlineOfPlan != nil {
-		o.repairID = r.outlineOfPlan.PlanID
-	}
-	return o
+	return owner{deployment: r.Deployment, dirs: slices.Concat(r.Dirs, r.ResultDirs),
+		url: r.pd.URL(), repairID: cmp.Or(r.planned.ID, r.Cluster.RepairID),
+		hasMoved: r.Location.HasMoved()}
 }
 
 // readStates sets r.files, r.given and r.beforePD.
