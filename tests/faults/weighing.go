@@ -21,6 +21,8 @@ var (
 		"partial transactions stay, because no raft log names their missing keys")
 	fewProofs = newExcuse("tears-above-cap",
 		"partial transactions stay, because a shrunken cap lets the stores report only a few")
+	sharedTable = newExcuse("heartbeat-not-alone",
+		"a heartbeat counts, because unproven tears or the fixture have other rows in its table")
 )
 
 // aftermath varies a partialOutage. The zero value changes nothing.
@@ -103,7 +105,10 @@ func (v *verdict) judgeChoice() {
 	if o := c.Outage; o != nil && o.Consistent.Cures > 0 && !o.Uncounted {
 		said, truth := o.Consistent, v.costOfRewind(o.ConsistentTS, held)
 		deleted := int(said.Cures + said.Others)
-		if int(said.Cures) > truth.cured || deleted < truth.least || deleted > truth.most {
+		if int(said.Cures) > truth.cured+truth.mayCure || deleted < truth.least ||
+			deleted > truth.most && !v.excuses(sharedTable, p.after.onlyHeartbeat &&
+				deleted <= truth.most+len(p.served) &&
+				(int(said.Cures) < truth.cured || o.ConsistentTS < v.life.end)) {
 			v.find(falseFigure, "%+v, and in truth %+v", said, truth)
 		}
 	}
@@ -124,20 +129,28 @@ func (p *partialOutage) hidesProof() bool {
 
 // cost is the effect of a rewind. It deletes between least and most commits of applications: the
 // program may take one row of any load for a heartbeat, and must do so if it is the only one.
-type cost struct{ cured, least, most int }
+type cost struct {
+	cured, least, most int
+	// mayCure counts the fixture's own commits of which no survivor has committed some key.
+	mayCure int
+}
 
 // costOfRewind returns the true cost of a rewind to t. held has the commits of which a survivor has
 // a key. Any other commit is gone with either choice.
 func (v *verdict) costOfRewind(t mvcc.TS, held map[mvcc.TS]bool) (c cost) {
 	p, deleted := v.life.partial, map[mvcc.TS]bool{}
 	// The fixture ends with log entries that are not known to be committed, and held lacks them.
-	maybeLogged := map[mvcc.TS]bool{} // by start_ts
+	maybeLogged, incomplete := map[mvcc.TS]bool{}, map[mvcc.TS]bool{} // by start_ts
 	for row, versions := range v.life.history {
 		for _, x := range versions {
 			switch {
 			case x.commit <= t, v.life.hasSchema && row[0] == 'm':
 			case held[x.commit]:
 				deleted[x.commit] = true
+				hasIt := func(d *disk) bool { return slices.Contains(d.rows[row], x) }
+				if x.commit <= v.life.end && !slices.ContainsFunc(v.readDisks(), hasIt) {
+					incomplete[x.start] = true
+				}
 			case x.commit <= v.life.end:
 				maybeLogged[x.start] = true
 			}
@@ -160,6 +173,7 @@ func (v *verdict) costOfRewind(t mvcc.TS, held map[mvcc.TS]bool) (c cost) {
 			beats = max(beats, ofRow[x.row])
 		}
 	}
+	c.mayCure = len(incomplete)
 	c.least, c.most = len(deleted)-beats, len(deleted)+len(maybeLogged)
 	if p.after.onlyHeartbeat {
 		c.most -= beats
