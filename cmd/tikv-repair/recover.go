@@ -182,7 +182,8 @@ func (a *app) withoutRetired(ctx context.Context, members []string) []string {
 		return members
 	}
 	place, _ := a.FindLocation(ctx, members) // the repair meets the same error
-	others := place.Names(func(d relocation.Dir) bool { return !d.IsMember() || !d.Member.IsRetired })
+	others := place.Names(
+		func(d relocation.Dir) bool { return !d.IsMember() || !d.Member.IsRetired })
 	if len(others) == 0 {
 		return members
 	}

@@ -89,7 +89,8 @@ func TestResumeTakesOverTheFilesOfARelease(t *testing.T) {
 		for _, hasCopy := range []bool{true, false} {
 			c, pd := newControlHost(t), playPD(t)
 			own := filepath.Join(c.work, "resume-"+lost3Cluster+".json")
-			releasedState(t, "../../tests/promise/a68439c/resume-"+moment+"-tikv.json", dirs[0], own)
+			releasedState(t, "../../tests/promise/a68439c/resume-"+moment+"-tikv.json", dirs[0],
+				own)
 			state := []byte(strings.NewReplacer("http://pd:2379", pd.URL, `"/data/`,
 				`"`+filepath.Dir(dirs[0])+"/").Replace(string(must(os.ReadFile(own)))))
 			writeFile(t, own, state)

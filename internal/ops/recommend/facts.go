@@ -28,7 +28,7 @@ type Request struct {
 	Quick, Checksums, HasLookIn bool
 	Release                     string
 	// IsBeforeStart: the check is about the start of the stopped stores, and not about those that
-	// run already. Resumed is then the repair that they must have; zero if only their journals tell.
+	// run already. Resumed is then the repair that they must have; zero if their journals tell.
 	IsBeforeStart bool
 	Resumed       resume.Repair
 	// IsEarly marks the quick check that gives the early advice of a long one.

@@ -26,7 +26,8 @@ func (r *run) checkApplied(p *plan.Plan) error {
 	}
 	r.appliedDirs = nil
 	for _, result := range all {
-		if dir := result.Dir; !transport.Parse(dir).Remote() && !slices.Contains(r.appliedDirs, dir) {
+		dir := result.Dir
+		if !transport.Parse(dir).Remote() && !slices.Contains(r.appliedDirs, dir) {
 			r.appliedDirs = append(r.appliedDirs, dir)
 		}
 	}

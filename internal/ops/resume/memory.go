@@ -24,8 +24,8 @@ type savedState struct {
 	PlanID string `json:"plan_id"`
 	// ClusterID is 0 if it is unknown.
 	ClusterID uint64 `json:"cluster_id,omitempty"`
-	// Deployment is that of the first run, Flags say how it has reached PD, and Dirs are its stores.
-	// They tell whose state this is.
+	// Deployment is that of the first run, Flags say how it has reached PD, and Dirs are its
+	// stores. They tell whose state this is.
 	Deployment string      `json:"deployment,omitempty"`
 	Flags      []hint.Flag `json:"flags,omitempty"`
 	Dirs       []string    `json:"dirs,omitempty"`
