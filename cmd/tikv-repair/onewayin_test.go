@@ -89,7 +89,7 @@ func TestTiupCheckNamesWhatItTakesForLost(t *testing.T) {
 		"bring them back", "ONLY if they are permanently lost")
 	repair := lastCommand(t, screen)
 	if want := "recover --tiup prod --failed-stores h2:4,h3 --without h1:6 " +
-		"--to-ts consistent --quick"; repair != want {
+		"--quick"; repair != want {
 		t.Fatalf("%s, want %s", repair, want)
 	}
 	// No other command takes them for lost because of that.
