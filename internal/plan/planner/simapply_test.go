@@ -75,7 +75,11 @@ func (c *simCluster) applyAdmin(s *simStore, p *simPeer, e *simEntry, i uint64) 
 		c.begin(child.ID)
 		if s.peer(child.ID) == nil && simFind(s.tombs, child.ID) == nil {
 			p.setRegion(d)
-			c.create(s, child)
+			born := c.create(s, child)
+			// A split writes no raft state: the peer takes one that is there (init_raft_state).
+			if old := simFind(s.logs, child.ID); old != nil && old.id == born.id {
+				born.log, born.term, born.commit = slices.Clip(old.log), old.term, old.commit
+			}
 		}
 	case raftstate.AdminPrepareMerge:
 		d.Epoch.Version++

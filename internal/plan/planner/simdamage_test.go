@@ -54,7 +54,13 @@ func (c *simCluster) harm(s *simStore, d simDamage) {
 			}
 		}
 	case oldData:
+		before := s.peers
 		s.goBack()
+		for _, p := range before {
+			if s.peer(p.region) == nil && p.trunc == simBase && p.readable(simBase+1) {
+				s.logs = append(s.logs, p)
+			}
+		}
 	}
 }
 
@@ -87,16 +93,30 @@ func (c *simCluster) fork(seed int64) *simCluster {
 // combination. What the disks hold together comes back: every write that is in the data of any
 // replica, or committed in any log.
 func TestEachDamage(t *testing.T) {
-	failed := map[string]int{}
-	clusters, all := 40, 0
-	for seed := int64(1); clusters > 0; seed++ {
+	var seeds []int64
+	for seed, clusters := int64(1), 40; clusters > 0; seed++ {
+		if len(newSim(rand.New(rand.NewSource(seed))).stores) > 3 {
+			continue
+		}
+		if clusters--; fixtures.Takes(clusters, 20) {
+			seeds = append(seeds, seed)
+		}
+	}
+	damageInEachWay(t, seeds...)
+}
+
+// TestEachDamageOfRareClusters is TestEachDamage for states that few seeds reach.
+func TestEachDamageOfRareClusters(t *testing.T) {
+	damageInEachWay(t,
+		500, // a store with old data has only the raft log of a region that it had split off
+	)
+}
+
+// damageInEachWay tries all combinations of damage on clusters of three stores.
+func damageInEachWay(t *testing.T, seeds ...int64) {
+	failed, all := map[string]int{}, 0
+	for _, seed := range seeds {
 		c := newSim(rand.New(rand.NewSource(seed)))
-		if len(c.stores) > 3 {
-			continue
-		}
-		if clusters--; !fixtures.Takes(clusters, 20) {
-			continue
-		}
 		c.live(restoredSnapshots, 20+c.rnd.Intn(200)) // it keeps replicas of an earlier moment
 		done := make([]bool, len(c.writes))
 		for i, w := range c.writes {

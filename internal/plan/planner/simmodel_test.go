@@ -175,6 +175,8 @@ type simStore struct {
 	data         simData
 	failed       []uint64 // stores that repairs done here counted as gone for good
 	returned     bool     // it was gone for a while
+	// logs are the peers of which only the raft state and an untruncated raft log are left.
+	logs []*simPeer
 	// Replicas of earlier moments, for accidents.
 	unsynced         *simStore // a moment behind the last sync of the write-ahead log
 	oldData, oldRaft *simStore
@@ -210,7 +212,7 @@ func (s *simStore) destroy(p *simPeer) {
 
 // replica is a replica of everything; what both share does not change any more.
 func (s *simStore) copy() *simStore {
-	n := &simStore{id: s.id, data: s.data, failed: s.failed}
+	n := &simStore{id: s.id, data: s.data, failed: s.failed, logs: s.logs}
 	clone := func(list []*simPeer) []*simPeer {
 		out := make([]*simPeer, len(list))
 		all := make([]simPeer, len(list))
