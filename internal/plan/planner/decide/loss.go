@@ -65,6 +65,9 @@ func (cp *changePlanner) findLostEntries(g *RegionReplicas) (lost []plan.LostEnt
 		search.addKnownOnlyByCommitIndex()
 	}
 	search.addRestOfKeptLog()
+	if !cp.Rewinds() {
+		search.addOrphanLog()
+	}
 	search.addSkippedForOldEpoch()
 	return search.lost, search.remarks
 }

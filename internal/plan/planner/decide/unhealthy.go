@@ -39,6 +39,9 @@ func (ch *clusterHealth) findWhyUnhealthy(g *RegionReplicas) (plan.CauseKind, st
 	if why := cmp.Or(whyRivals(g), ch.whyHistoriesDiffer(g)); why != "" {
 		return plan.CauseRivals, why
 	}
+	if why := ch.whyOrphanLogLoses(g); why != "" {
+		return plan.CauseLogs, why
+	}
 	// The common case needs none of the remaining checks.
 	if ch.replicasAgree(g) {
 		return "", ""
