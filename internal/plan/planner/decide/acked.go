@@ -28,14 +28,31 @@ func (in *Input) ackedEnd(p *report.PeerReport, peers []*report.PeerReport) (ind
 	if end < logEnd {
 		endTerm, _ = p.TermAt(end)
 	}
-	g := &RegionReplicas{Peers: peers}
-	if end > committed &&
-		in.raftMayLoseEntries(g, p) &&
-		!anyLogEndsAfterTerm(peers, logEndTerm) &&
-		in.majorityMayHaveLogged(g, p, end) {
+	if end > committed && in.mayLoseAcked(p, peers, end) {
 		return end, endTerm
 	}
 	return committed, committedTerm
+}
+
+// strandedWrite returns the last write of p that a client may have been told about, and that lies
+// behind the reach of ackedEnd, as behind an ingest; 0: there is none. No other replica can borrow
+// that entry, but a join can take its rows.
+func (in *Input) strandedWrite(p *report.PeerReport, peers []*report.PeerReport) (index,
+	term uint64) {
+	committed, _ := p.CommittedEnd()
+	for _, g := range slices.Backward(p.EntriesAbove(replayableEnd(p, committed))) {
+		if hasVersions(g) && in.mayLoseAcked(p, peers, g.Last) {
+			return g.Last, g.Term
+		}
+	}
+	return 0, 0
+}
+
+// mayLoseAcked tells whether the entries of p up to end may be committed, and raft may lose them.
+func (in *Input) mayLoseAcked(p *report.PeerReport, peers []*report.PeerReport, end uint64) bool {
+	g := &RegionReplicas{Peers: peers}
+	return in.raftMayLoseEntries(g, p) && !anyLogEndsAfterTerm(peers, termAtLogEnd(p)) &&
+		in.majorityMayHaveLogged(g, p, end)
 }
 
 // raftMayLoseEntries tells whether the region g may elect a leader without entries of p that a

@@ -117,7 +117,7 @@ func (in *Input) completeLog(peers []*report.PeerReport, refused Refusals,
 	extended.LastTerm, _ = receiver.TermAt(ownEnd)
 	unanswered := map[string]*report.Request{}
 	for last := ownEnd; last < committedEnd; {
-		donor := findDonor(extended, peers, last, committedEnd)
+		donor, to := in.findDonor(extended, peers, last, committedEnd)
 		if donor == nil {
 			if in.markCurrent(peers, refused, committedEnd) {
 				return 0, nil, nil
@@ -128,7 +128,6 @@ func (in *Input) completeLog(peers []*report.PeerReport, refused Refusals,
 			last = extended.Last
 			continue
 		}
-		to := replayableEnd(donor, last)
 		q := logQuestion(receiver.RegionID, donor.StoreID, last+1, to)
 		answer := report.AskLog.Value(in.Answer(q.ID, donor.StoreID))
 		if answer == nil {
@@ -230,21 +229,29 @@ func (in *Input) applicableEnd(p *report.PeerReport, peers []*report.PeerReport)
 		}
 		end = g.Last
 	}
-	// If the log contradicts another one, none of its unapplied entries counts.
+	return in.uncontradictedEnd(p, peers, end)
+}
+
+// uncontradictedEnd returns the last entry of p up to end that comes before any contradiction to
+// committed entries of another replica. The entries that p has applied always count.
+func (in *Input) uncontradictedEnd(p *report.PeerReport, peers []*report.PeerReport,
+	end uint64) uint64 {
 	for _, o := range peers {
 		if acked, _ := in.ackedEnd(o, peers); o != p && !logsMayAgree(p, o, min(acked, end)) {
-			return p.Applied
+			shared, _ := findFork(o, p, min(acked, end))
+			end = min(end, max(shared, p.Applied))
 		}
 	}
 	return end
 }
 
 // findDonor returns the replica whose log continues receiver after the entry at end, and reaches
-// farthest. known is the last entry that is known to be committed.
-func findDonor(receiver *report.PeerReport, peers []*report.PeerReport,
-	end, known uint64) (best *report.PeerReport) {
+// farthest, and the last entry that it can give. known is the last entry that is known to be
+// committed.
+func (in *Input) findDonor(receiver *report.PeerReport, peers []*report.PeerReport,
+	end, known uint64) (best *report.PeerReport, bestEnd uint64) {
 	for _, p := range peers {
-		to := replayableEnd(p, end)
+		to := in.uncontradictedEnd(p, peers, replayableEnd(p, end))
 		if to <= end {
 			continue
 		}
@@ -255,14 +262,11 @@ func findDonor(receiver *report.PeerReport, peers []*report.PeerReport,
 			committed, _ := p.CommittedEnd()
 			continues = committed > end && end <= known
 		}
-		if !continues {
-			continue
-		}
-		if best == nil || to > replayableEnd(best, end) {
-			best = p
+		if continues && to > bestEnd {
+			best, bestEnd = p, to
 		}
 	}
-	return best
+	return best, bestEnd
 }
 
 // replayableEnd returns the last entry that a log has without a hole after the entry at index. An

@@ -199,6 +199,9 @@ func (rs *replicaSet) canSupplyBacklog(donor, p *report.PeerReport,
 		return hasHiddenEffect(g) || g.Kind == report.GroupOpaque || otherVersion
 	}
 	donorEnd := min(replayableEnd(donor, lastIndex), rs.validEnd(donor))
+	if borrowed := rs.borrowed[donor]; borrowed != nil {
+		donorEnd = min(donorEnd, borrowed.after) // its store lacks the later entries, or has others
+	}
 	return donorEnd >= requiredIndex && logsMayAgree(p, donor, lastIndex) &&
 		!slices.ContainsFunc(between(donor.Log, lastIndex, requiredIndex), unsuitable)
 }

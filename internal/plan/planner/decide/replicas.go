@@ -53,6 +53,8 @@ type RegionReplicas struct {
 	// ackedIndex and ackedTerm name the last log entry that a client may have been told about. No
 	// leader may lack it.
 	ackedIndex, ackedTerm uint64
+	// strandedIndex is the last such entry that no replica can borrow: see strandedWrite.
+	strandedIndex uint64
 }
 
 // chooseReplicas finds the best replica of each region, and follows its raft log to the end.
@@ -178,6 +180,9 @@ func (rs *replicaSet) chooseBest(g *RegionReplicas) {
 	// out the replicas of abandoned stores, unless there are no others.
 	for _, p := range rs.Current(g.Peers) {
 		index, term := rs.ackedEnd(p, g.Peers)
+		if stranded, strandedTerm := rs.strandedWrite(p, g.Peers); stranded > 0 {
+			index, term, g.strandedIndex = stranded, strandedTerm, max(g.strandedIndex, stranded)
+		}
 		if index > g.ackedIndex {
 			g.ackedIndex, g.ackedTerm = index, term
 		} else if index == g.ackedIndex {

@@ -88,7 +88,8 @@ func (cp *changePlanner) mayTakeRows(kept *report.PeerReport, afterLog outcome) 
 	return appliesOffline(kept, afterLog)
 }
 
-// firstLostEntry returns the index of the first log entry that the region loses; 0: none.
+// firstLostEntry returns the index of the first log entry that the region loses, and that a client
+// may have been told about; 0: none.
 func (cp *changePlanner) firstLostEntry(kept *report.PeerReport) uint64 {
 	g := cp.replicas.survivorsOf(kept.RegionID)
 	// If the replica borrows entries from other stores, holes are committed ones that no log has.
@@ -97,6 +98,9 @@ func (cp *changePlanner) firstLostEntry(kept *report.PeerReport) uint64 {
 	}
 	if lost := cp.effects.LostEntries[g]; len(lost) > 0 {
 		return lost[0].First
+	}
+	if g.strandedIndex > g.Outcome.Index {
+		return g.Outcome.Index + 1
 	}
 	return 0
 }
@@ -140,10 +144,10 @@ func (join *rowJoin) logAddsWrites(p *report.PeerReport) bool {
 	if p.RegionID == join.kept.RegionID && logsMayAgree(p, join.kept, join.afterLog.Index) {
 		from = max(from, join.afterLog.Index)
 	}
-	return slices.ContainsFunc(p.EntriesAbove(from), func(g report.LogGroup) bool {
-		return g.Write != nil && g.Write.Versions > 0
-	})
+	return slices.ContainsFunc(p.EntriesAbove(from), hasVersions)
 }
+
+func hasVersions(g report.LogGroup) bool { return g.Write != nil && g.Write.Versions > 0 }
 
 // replicasWithRows returns the replicas that may have rows in join.spans, in their data or their
 // logs. That includes a replica that the plan cannot keep, unless the operator has discarded it.
