@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -164,6 +165,7 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	// its fence, and names the stores whose result is missing.
 	request := datadir.ReleaseArgs{Plan: agent.PlanFile{Plan: p}}
 	var dirs []term.Store
+	var names []string
 	results, err := datadir.AskResults.All(ctx, a.AtAll(stores), request.Plan, nil)
 	if err != nil {
 		return err
@@ -171,7 +173,7 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	request.Results = slices.Concat(results...)
 	for _, s := range stores {
 		if a.isDir(s) {
-			dirs = append(dirs, s)
+			dirs, names = append(dirs, s), append(names, s.Name)
 		}
 	}
 	if len(dirs) == 0 {
@@ -180,12 +182,13 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	var out releasedStores
 	// released becomes true if a store is now ready to start. Only then do the next steps follow.
 	released := false
-	var names []string
 	for _, s := range dirs {
 		dir := s.Name
-		names = append(names, dir)
 		res, err := a.releaseOne(ctx, s, request, yes)
-		if err != nil {
+		if errs.Unreadable(err) { // the same command would fail again
+			return advise(err, hint.Say("start no store. Revert the repair on all stores, and then "+
+				"run check: `undo %D`", names))
+		} else if err != nil {
 			return err
 		}
 		out.Stores = append(out.Stores, res)
