@@ -80,7 +80,7 @@ func (a *app) editRegions(cmd *cobra.Command, dir string, command regionedit.Com
 	}
 	// Refuse if an unfinished repair is in the way. If the store itself refuses later for that
 	// reason, addAdvice adds the next step for the entire cluster to its error.
-	addAdvice, err := a.checkBeforeRepair(cmd.Context(), string(command), stores)
+	_, addAdvice, err := a.checkBeforeRepair(cmd.Context(), string(command), stores)
 	if err != nil {
 		return err
 	}

@@ -129,7 +129,7 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	if err != nil {
 		return err
 	}
-	addAdvice, err := a.checkBeforeRepair(ctx, agent.CommandMend, stores[:1])
+	_, addAdvice, err := a.checkBeforeRepair(ctx, agent.CommandMend, stores[:1])
 	if err != nil {
 		return err
 	}

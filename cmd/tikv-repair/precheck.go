@@ -130,7 +130,7 @@ func (a *app) rehearseRepair(cmd *cobra.Command, o *planOptions, run repair.Runn
 // checkNotMixed refuses a command that an unfinished repair keeps from running.
 func (a *app) checkNotMixed(cmd *cobra.Command) error {
 	stores := a.TryReach(a.deployed.ArgNodes.Dirs())
-	_, err := a.checkBeforeRepair(cmd.Context(), cmd.Name(), stores)
+	_, _, err := a.checkBeforeRepair(cmd.Context(), cmd.Name(), stores)
 	return withoutStop(err)
 }
 

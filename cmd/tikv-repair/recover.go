@@ -95,7 +95,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	// Check for an unfinished earlier repair. If a store refuses later because of such a repair,
 	// addAdvice adds the next step for the entire cluster to the error.
-	addAdvice, err := a.checkBeforeRepair(cmd.Context(), command, stores, o.pd...)
+	last, addAdvice, err := a.checkBeforeRepair(cmd.Context(), command, stores, o.pd...)
 	if err != nil {
 		return err
 	}
@@ -125,8 +125,9 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		history[0].Command = slices.Insert(history[0].Command, 1, flags...)
 		return history
 	}
-	if command == "recover" {
-		// Only recover gets this, because reset cannot run without a T or with lost stores.
+	// Only recover gets this, because reset cannot run without a T or with lost stores. There is no
+	// choice either if some stores have this rewind already.
+	if command == "recover" && !last.Coverage.RewindsTo(planner.ToTS) {
 		screen.WithT = func(value string) hint.Message { return term.WithT(a.Args, value) }
 	}
 	// The driver calls Show with the preview. If it then refuses, its error names only the first

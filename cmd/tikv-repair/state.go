@@ -42,12 +42,12 @@ func (a *app) refuseIfMixed(ctx context.Context, command string, given []term.St
 // The caller passes the error of the command through addAdvice. If a store has refused because of
 // the unfinished repair, addAdvice gives the error a next step for the entire cluster.
 func (a *app) checkBeforeRepair(ctx context.Context, command string, stores []term.Store,
-	pds ...string) (addAdvice func(error) error, err error) {
+	pds ...string) (_ undo.State, addAdvice func(error) error, err error) {
 	given := slices.Concat(stores, a.TryReach(pds))
 	s, err := a.refuseIfMixed(ctx, command, given, func(s undo.State) bool {
 		return s.Phase == undo.Unfinished && s.GivenFenced
 	})
-	return func(commandErr error) error {
+	return s, func(commandErr error) error {
 		if !s.Mixed() || !errors.Is(term.ClassOf(commandErr), errs.ErrPlanMismatch) {
 			return commandErr
 		}

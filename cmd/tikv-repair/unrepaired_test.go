@@ -1,7 +1,6 @@
 package main
 
 import (
-	"slices"
 	"strings"
 	"testing"
 
@@ -47,7 +46,7 @@ func TestUnrewoundCopyIsRewoundAgain(t *testing.T) {
 	checked := w.run(1, "check --quick /pd"+threeStores, "!tikv-repair resume", "!PD-DIR")
 	const repeat = "recover --to-ts 471206265361530883 --force=most-rows-lost --pd /pd" + threeStores
 	contains(t, string(checked), "tikv-repair "+repeat+"\n")
-	w.run(0, repeat+" --yes")
+	w.run(0, repeat+" --yes", "!not the recommended choice")
 	if string(w.run(0, dump)) != rewound {
 		t.Error("the second repair has left other rows than the first")
 	}
@@ -127,10 +126,18 @@ func TestReleaseAdvisesNoStartOfADamagedStore(t *testing.T) {
 	w.run(0, "apply --yes --plan /plan /store1")
 	const release = "release --yes --plan /plan" + twoStores
 	withPDs{t, fixtures.Clone(t, w.mem)}.run(0, release, `resume --pd-url "${PD_URL:?}"`+twoStores)
-	files := must(w.mem.List("/store1/db"))
-	w.remove("/store1/db/" + files[slices.IndexFunc(files,
-		func(name string) bool { return strings.HasSuffix(name, ".sst") })])
-	w.run(1, release, "TiKV must not start", "damaged-file", "!tikv-repair resume")
+	lose := func(sst string) withPDs {
+		damaged := withPDs{t, fixtures.Clone(t, w.mem)}
+		damaged.remove("/store1/db/" + sst)
+		return damaged
+	}
+	lose("000018.sst").run(1, release, "TiKV must not start", "damaged-file", "!tikv-repair resume")
+
+	// Without its region records, the store does not open, and keeps its fence.
+	w = lose("000019.sst")
+	w.run(3, release, "start no store", "tikv-repair undo"+twoStores, "!tikv-repair resume")
+	w.run(0, "undo --yes"+twoStores)
+	w.run(0, "check --quick /pd"+twoStores, "tikv-repair recover")
 }
 
 // TiKV has started. Then one store is stopped, and gets its snapshot again.

@@ -25,6 +25,9 @@ type Coverage struct {
 	Repeat hint.Message
 }
 
+// RewindsTo tells whether the repair is a rewind to t.
+func (c Coverage) RewindsTo(t mvcc.TS) bool { return t != 0 && c.ToTS == t }
+
 // findCoverage describes the newest repair of the cluster that a store has finished. It returns the
 // zero value if there is none.
 func findCoverage(all []*clusterRepair) Coverage {
