@@ -24,7 +24,8 @@ func TestChangesCountCommitsAndRows(t *testing.T) {
 		want    Counts
 	}{
 		"inserts into two tables": {many, time.Second,
-			func(i int) keys { return keys{row(1, i), row(2, i)} }, Counts{many, 2 * many, 0, true}},
+			func(i int) keys { return keys{row(1, i), row(2, i)} },
+			Counts{many, 2 * many, 0, true}},
 		"inserts into many": {many, time.Second,
 			func(i int) keys { return keys{row(int64(1+i%5000), i)} }, Counts{many, many, 0, true}},
 		"the stock of two articles": {15_000, time.Second,

@@ -51,7 +51,8 @@ func (la *Analysis) countTradeoff(o *report.Outage, t mvcc.TS, known int64,
 	var others txn.Changes
 	hasTiDB := false
 	for _, a := range answers {
-		others.Join(report.AskNewer.Value(a).Changes, func(table int64, start, commit mvcc.TS) bool {
+		changes := report.AskNewer.Value(a).Changes
+		others.Join(changes, func(table int64, start, commit mvcc.TS) bool {
 			isOther, isOfUser := commit > t && !o.Partial[start], la.isUserData(table)
 			hasTiDB = hasTiDB || isOther && !isOfUser
 			return isOther && isOfUser
