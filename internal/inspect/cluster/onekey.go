@@ -27,18 +27,21 @@ func (c *Cluster) replicasOfKey(user []byte) []storeReplica {
 }
 
 // ReadReplicas returns the records of a key in each of its replicas, the best one first. If no
-// region has the key, it returns those of the first store that has any. limit is that of
-// describe.KeyQuery.
-func (c *Cluster) ReadReplicas(ctx context.Context, user []byte, limit int) (_ []KeyReplica,
+// region has the key, it returns those of the first store that has any. Damage in the best
+// replica is an error, unless q.PastDamage is set, and some of its records are left.
+func (c *Cluster) ReadReplicas(ctx context.Context, q describe.KeyQuery) (_ []KeyReplica,
 	err error) {
-	members := c.Members
+	user, members := q.User, c.Members
 	for _, k := range c.chunks(bestLayer, keySpan(c.Key(user))) {
 		members = []*Member{k.on}
 	}
-	q := describe.KeyQuery{User: user, Limit: limit}
 	var best KeyReplica
 	for _, best.On = range members {
-		if best.KeyReport, err = askKey.Of(ctx, best.On, q); err != nil {
+		best.KeyReport, err = askKey.Of(ctx, best.On, q)
+		if err == nil && q.PastDamage && best.Empty() { // damage must not look like an absent key
+			_, err = askKey.Of(ctx, best.On, describe.KeyQuery{User: user, Limit: q.Limit})
+		}
+		if err != nil {
 			return nil, err
 		}
 		if !best.Empty() {

@@ -126,7 +126,8 @@ func ExplainKey(ctx context.Context, c *cluster.Cluster, keys [][]byte, limit in
 	k := new(Key)
 	var replicas []cluster.KeyReplica
 	for _, k.User = range keys {
-		if replicas, err = c.ReadReplicas(ctx, k.User, limit); err != nil {
+		q := describe.KeyQuery{User: k.User, Limit: limit, PastDamage: true}
+		if replicas, err = c.ReadReplicas(ctx, q); err != nil {
 			return nil, err
 		}
 		k.KeyReport = replicas[0].KeyReport

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -98,7 +99,7 @@ func readLocks(ctx context.Context, stores []rpc.Client, keys []string,
 
 func readLock(ctx context.Context, c *cluster.Cluster, dir string, user []byte) (keyLock, error) {
 	const versions = 1 // only the locks matter
-	replicas, err := c.ReadReplicas(ctx, user, versions)
+	replicas, err := c.ReadReplicas(ctx, describe.KeyQuery{User: user, Limit: versions})
 	own := slices.IndexFunc(replicas, func(r cluster.KeyReplica) bool { return r.On.Dir() == dir })
 	if err != nil || own < 0 {
 		return keyLock{}, err
