@@ -61,8 +61,13 @@ func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	return a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {
 		known := r.known
 		if len(stores) > 1 {
-			if err := a.findSuspects(ctx, stores, r, &mode.Options, &known); err != nil {
+			oddRecords, err := a.findSuspects(ctx, stores, r, &mode.Options, &known)
+			if err != nil {
 				return err
+			}
+			if oddRecords != nil { // the planner may have taken a wrong border for a lost quorum
+				lags = a.surveyLags(ctx, dirs, nil, oddRecords...)
+				defer closeLocal(lags.stores)
 			}
 		}
 		c, err := a.openWithLags(ctx, stores, mode.Options, lags)
@@ -110,9 +115,9 @@ type lagSurvey struct {
 }
 
 // surveyLags asks the planner. Call it before the stores are opened for reading, so that no store
-// is in memory twice. findKeys is for repair.SurveyFor.
-func (a *App) surveyLags(ctx context.Context, dirs []string,
-	findKeys func() []cluster.Span) lagSurvey {
+// is in memory twice. findKeys is for repair.SurveyFor. known are differences between replicas.
+func (a *App) surveyLags(ctx context.Context, dirs []string, findKeys func() []cluster.Span,
+	known ...plan.Difference) lagSurvey {
 	places, err := a.reachSorted(dirs)
 	if err != nil {
 		return lagSurvey{err: err}
@@ -127,7 +132,8 @@ func (a *App) surveyLags(ctx context.Context, dirs []string,
 		return lagSurvey{err: err, stores: stores}
 	}
 	p, unread, err := repair.SurveyFor(findKeys, datadir.ReportsOf(ctx, stores), nil,
-		plan.Options{Running: slices.Contains(running, true), MayOutline: true})
+		plan.Options{Running: slices.Contains(running, true), MayOutline: true,
+			Examination: plan.Examination{Differences: known}})
 	if err != nil {
 		return lagSurvey{err: err, stores: stores}
 	}

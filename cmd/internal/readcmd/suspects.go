@@ -37,18 +37,19 @@ func spanFinderOfKeys(lower, upper []byte) spanFinder {
 }
 
 // findSuspects compares the replicas that r needs, warns of the differences, and adds the
-// suspects to o. If no replica can be preferred, it adds a doubt to known.
+// suspects to o. If no replica can be preferred, it adds a doubt to known. It returns the differences
+// of the regions whose records contradict each other.
 func (a *App) findSuspects(ctx context.Context, stores []rpc.Client, r rowRequest,
-	o *cluster.Options, known *export.Known) error {
+	o *cluster.Options, known *export.Known) (ofRecords []plan.Difference, _ error) {
 	options := a.compareOptionsFor(r)
 	spans, err := findSpansToRead(ctx, stores, r)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	options.Spans = spans
 	examination, err := compare.ExamineStores(ctx, stores, options)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	relevant := examination.Before(r.at) // without the differences that begin later
 	if p := relevant.Rewind; p != nil {
@@ -56,7 +57,7 @@ func (a *App) findSuspects(ctx context.Context, stores []rpc.Client, r rowReques
 			What: p.Name() + ": " + problem.What(p),
 			Next: hint.Say("pass only the directories of %s, or read at %s",
 				humanize.Stores(p.Others), p.T)})
-		return nil
+		return nil, nil
 	}
 	// Rivals are replicas with different raft logs, so their majority means nothing. The reader
 	// ranks them by their logs instead.
@@ -66,8 +67,11 @@ func (a *App) findSuspects(ctx context.Context, stores []rpc.Client, r rowReques
 	o.Suspects = suspectsOf(differences)
 	for _, d := range differences {
 		o.Unconfirmed = append(o.Unconfirmed, d.Unconfirmed...)
+		if d.Record != "" && !d.NoMajority {
+			ofRecords = append(ofRecords, d)
+		}
 	}
-	return nil
+	return ofRecords, nil
 }
 
 // compareOptionsFor returns options with which only the versions that r reads must be equal: those
