@@ -28,7 +28,7 @@ import (
 
 // Without --verbose, check prints this much. The rest is counted.
 const (
-	problemLines  = 20 // at most; the worst problem is always printed
+	problemLines  = 20 // at most; the worst error is always printed
 	errorsShown   = 5  // errors of one name
 	othersShown   = 2  // warnings and notes of one name
 	dirsShown     = 4  // rows for directories with problems
@@ -116,7 +116,8 @@ func addCheckTitle(d *term.Doc, c recommend.Facts, dirs []recommend.Dir) {
 }
 
 // addCheckProblems prints the problems of all directories as one list, the worst first. isCrowded
-// leaves out those that the next step cures.
+// means that there are only warnings, and little room. It leaves out those that the next step
+// cures, and only names the others if they get no line.
 func addCheckProblems(d *term.Doc, v *recommend.Verdict, lines int, isCrowded bool) {
 	// all is the list for --verbose. short lacks harmless problems, repetitions, and the advice
 	// that v.Next replaces. more counts the problems that are not listed, by name.
@@ -154,6 +155,9 @@ func addCheckProblems(d *term.Doc, v *recommend.Verdict, lines int, isCrowded bo
 		d.Verbose().Line("Only counted: %s", formatCounts(more))
 	}
 	shown, hidden := pickProblems(short, lines)
+	if isCrowded && lines <= 0 {
+		shown, hidden = nil, short
+	}
 	for i := range shown { // one by one, so that Problems leaves out none
 		d.Brief().Problems(shown[i : i+1])
 	}
