@@ -109,12 +109,14 @@ const (
 // TimeQuery names a time.
 type TimeQuery struct {
 	At mvcc.TS `json:"at_ts,omitempty"`
+	// WithChanges asks for NewerTxns.Changes, which can take hundreds of kilobytes.
+	WithChanges bool `json:"with_changes,omitempty"`
 }
 
 // NewerTxns answers AskNewer.
 type NewerTxns struct {
 	Sample *txn.Sample `json:"newer,omitempty"`
-	// Changes has their tables and rows. It is nil only in the answers of older releases.
+	// Changes has their tables and rows. It is nil without TimeQuery.WithChanges.
 	Changes *txn.Changes `json:"changed,omitempty"`
 }
 

@@ -109,20 +109,26 @@ func (c *collector) sampleNewerTxns(_ context.Context, q report.TimeQuery) (repo
 	if err != nil {
 		return report.NewerTxns{}, err
 	}
-	all, changes := new(txn.Sample), new(txn.Changes)
+	a := report.NewerTxns{Sample: new(txn.Sample)}
 	for _, x := range u.commits {
 		if x.CommitTS > q.At {
-			all.Add(x.StartTS)
+			a.Sample.Add(x.StartTS)
 		}
 	}
-	changes.Join(&u.changes, func(_ int64, _, commit mvcc.TS) bool { return commit > q.At })
+	if q.WithChanges {
+		a.Changes = new(txn.Changes)
+		a.Changes.Join(&u.changes, func(_ int64, _, commit mvcc.TS) bool { return commit > q.At })
+	}
 	err = c.store.EachVersion(q.At, mvcc.MaxTS, func(v *scan.Version) {
-		if v.Commits() {
-			all.Add(v.StartTS)
-			changes.Add(v.Key[1:], v.TS, v.Peeked)
+		if !v.Commits() {
+			return
+		}
+		a.Sample.Add(v.StartTS)
+		if q.WithChanges {
+			a.Changes.Add(v.Key[1:], v.TS, v.Peeked)
 		}
 	})
-	return report.NewerTxns{Sample: all, Changes: changes}, err
+	return a, err
 }
 
 // findGCTraces tells whether GC can have deleted versions that were visible at q.At.

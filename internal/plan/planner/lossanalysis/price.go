@@ -18,6 +18,12 @@ func (la *Analysis) priceQuestion(at mvcc.TS) *report.Request {
 		"how many transactions committed after "+at.String(), report.TimeQuery{At: at})
 }
 
+// changesQuestion is priceQuestion for the tables and rows of these transactions, too.
+func (la *Analysis) changesQuestion(at mvcc.TS) *report.Request {
+	return report.AskNewer.Pose(fmt.Sprintf("changes-%s", at), la.StoreIDs(),
+		"which rows were changed after "+at.String(), report.TimeQuery{At: at, WithChanges: true})
+}
+
 // askAhead asks for the price of a rewind to at, although that time is not certain yet. This saves
 // a round of questions. It asks only if all open questions are about transactions, whose answers
 // rarely move the time.
@@ -28,6 +34,9 @@ func (la *Analysis) askAhead(at mvcc.TS) {
 		}
 	}
 	la.askPrice(at, decide.AnswerOptional)
+	if la.HasActivity && len(la.Tears) > 0 {
+		la.Ask(la.notes, la.changesQuestion(at), decide.AnswerOptional)
+	}
 	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
 	// decide whether the rewind is safe. Ask for these traces now, too.
 	if la.Opt.Consistent && la.CutOff(at) {

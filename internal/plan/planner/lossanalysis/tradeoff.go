@@ -28,10 +28,10 @@ func (la *Analysis) weighRewinds(verdict *report.Consistency) {
 	if o.Consistent.Cures == 0 {
 		return // no count can speak for a rewind
 	}
-	if !verdict.Unanswered { // other answers can still move the time
-		la.askPrice(o.ConsistentTS, decide.AnswerOptional)
+	q := la.changesQuestion(o.ConsistentTS)
+	if la.HasActivity && !verdict.Unanswered { // other answers can still move the time
+		la.Ask(la.notes, q, decide.AnswerOptional)
 	}
-	q := la.priceQuestion(o.ConsistentTS)
 	answers := la.Answers(q.ID)
 	o.Uncounted = !la.IsAnswered(q) || slices.ContainsFunc(answers,
 		func(a *report.Answer) bool { return report.AskNewer.Value(a).Changes == nil })
