@@ -181,7 +181,8 @@ type Counts struct {
 	// Commits and Rows leave out the heartbeat.
 	Commits, Rows int64
 	// Beats counts the commits of the heartbeat. That is the busiest row which commits update by
-	// itself, at most twice a second, and which is the only such row of its table.
+	// itself, at most twice a second, and which is the only such row of its table. No other row may
+	// have half as many such commits.
 	Beats int64
 	// Estimated is true if Commits is from a sample.
 	Estimated bool
@@ -235,7 +236,8 @@ func (c *Changes) listTxns() map[mvcc.TS]sampledTxn {
 }
 
 // findHeartbeat returns the row of Counts.Beats; severalRows if there is none. A faster row is the
-// work of an application, such as a counter, and so are a few rows of one table, such as stock.
+// work of an application, such as a counter. So are a few rows of one table, such as stock, and
+// rows of several tables that are about as busy as each other.
 func findHeartbeat(txns map[mvcc.TS]sampledTxn) (row uint32) {
 	const leastBeats, leastPause = 3, 500 * time.Millisecond
 	type updates struct { // the commits of a table that have only one row
@@ -243,7 +245,7 @@ func findHeartbeat(txns map[mvcc.TS]sampledTxn) (row uint32) {
 		commits     int64
 		first, last mvcc.TS
 	}
-	byTable := map[int64]*updates{}
+	byTable, byRow := map[int64]*updates{}, map[uint32]int64{}
 	for _, t := range txns {
 		if !t.hasOneRow() {
 			continue
@@ -256,6 +258,7 @@ func findHeartbeat(txns map[mvcc.TS]sampledTxn) (row uint32) {
 			u.row = severalRows
 		}
 		u.commits += 1 << t.level
+		byRow[t.Row] += 1 << t.level
 		u.first, u.last = min(u.first, t.CommitTS), max(u.last, t.CommitTS)
 	}
 	most := int64(leastBeats - 1)
@@ -264,6 +267,11 @@ func findHeartbeat(txns map[mvcc.TS]sampledTxn) (row uint32) {
 		isSlow := u.commits-1 <= int64(u.last.Time().Sub(u.first.Time())/leastPause)
 		if u.row != severalRows && isSlow && u.commits > most {
 			row, most = u.row, u.commits
+		}
+	}
+	for other, commits := range byRow {
+		if other != row && 2*commits >= most {
+			return severalRows
 		}
 	}
 	return row

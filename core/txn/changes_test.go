@@ -35,7 +35,9 @@ func TestChangesCountCommitsAndRows(t *testing.T) {
 		"a fast counter": {100, 100 * time.Millisecond,
 			func(int) keys { return keys{row(1, 0)} }, Counts{100, 100, 0, false}},
 		"one row in each of four tables": {100, time.Second,
-			func(i int) keys { return keys{row(int64(1+i%4), 0)} }, Counts{75, 75, 25, false}},
+			func(i int) keys { return keys{row(int64(1+i%4), 0)} }, Counts{100, 100, 0, false}},
+		"two articles in one table, and one in another": {90, time.Second,
+			func(i int) keys { return keys{row(int64(1+i%3/2), i%3)} }, Counts{90, 90, 0, false}},
 		"only index entries": {100, time.Second,
 			func(int) keys { return keys{keyrange.IndexSpan(1, 1).Start} }, Counts{Commits: 100}},
 		"an import": {8, time.Minute, func(i int) (all keys) {
