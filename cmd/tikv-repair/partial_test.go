@@ -150,6 +150,8 @@ func TestSeedsOfPartialOutages(t *testing.T) {
 		"GC has destroyed the value of an unapplied commit": "young:nolull:serving:9100924",
 		"no survivor has a key of the missed transactions":  "young:weighing:12500143",
 		"a short rewind cures nothing":                      "young:weighing:12500069/1",
+		"another client has written beside TiDB's tables":   "young:weighing:13000028/3",
+		"an article has a table of its own":                 "young:weighing:13000173/3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

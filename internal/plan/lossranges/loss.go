@@ -47,6 +47,8 @@ type Finding struct {
 // Catalog has the known tables of a cluster. If there are none, the cluster does not serve TiDB.
 type Catalog struct {
 	report.Layout
+	// OtherData is a Union of spans in which clients other than TiDB are known to have written.
+	OtherData []keyrange.Span
 	// ids are the ids of all known tables, sorted. Of adds the tables that only a finding shows.
 	ids []int64
 	// tables has the names from TiDB's schema, by table id.
@@ -348,10 +350,12 @@ func (c *Catalog) listNames(s keyrange.Span, ids []int64) string {
 // data. An example is the unused keys between two tables.
 //
 // A range is never omitted if it has a table or counted rows, or if the cluster has no known
-// tables.
+// tables. One with OtherData is omitted only if it is idle.
 func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 	switch {
 	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0:
+		return false
+	case r.Fate != plan.FateIdle && keyrange.Touches(c.OtherData, r.Span):
 		return false
 	case r.Owner == loss.Schema:
 		// Omit the keys of the schema only if no schema was found, and nothing was written there.
@@ -437,7 +441,8 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 	all := keyrange.Span{Start: r.Start, End: ranges[len(ranges)-1].End}
 	if t.Name == "" {
 		t.Keys = Keys(c.Layout, all)
-		t.Unused = c.schema && !c.Keyspaces && t.Rows == 0 && t.Cause == replicastate.LossNoReplica
+		t.Unused = c.schema && !c.Keyspaces && t.Rows == 0 &&
+			t.Cause == replicastate.LossNoReplica && !keyrange.Touches(c.OtherData, all)
 	} else if len(ranges) > 1 && t.Table != 0 {
 		t.Keys = c.describeInTable(t.Table, all)
 		isOfRows := borderOf(all.Start, false).Handle != nil &&

@@ -49,6 +49,9 @@ func TestLabels(t *testing.T) {
 	partitioned := NewCatalog(map[int64]report.TableName{10: {DB: "d", Name: "t"},
 		11: {DB: "d", Name: "t", Partition: "p0"}})
 	v2.Keyspaces, bank.NoTiDB = true, true
+	mixed := shop()
+	mixed.OtherData = []keyrange.Span{{Start: encoded("b"), End: encoded("c")},
+		{Start: encoded("r1"), End: encoded("r2")}}
 	between := func(start, end string, fate plan.Fate, cause replicastate.LossCause) Finding {
 		f := finding(encoded(start), encoded(end), fate, 0)
 		f.Cause = cause
@@ -81,6 +84,11 @@ func TestLabels(t *testing.T) {
 				"0 complete"},
 		{bank, []Finding{finding(nil, encoded("r\x00\x00\x01"), plan.FatePossible, 0)},
 			`possibly-lost: keys up to "r\x00\x00\x01" (0); 1 complete`},
+		// Beside TiDB, keys outside of tables count only if another client has written there.
+		{mixed, []Finding{between("a", "d", plan.FatePossible, replicastate.LossEntries),
+			between("p", "q", plan.FateLost, replicastate.LossNoReplica),
+			between("r", "s", plan.FateLost, replicastate.LossNoReplica)},
+			`lost: keys from "r" to "s" (0); possibly-lost: keys from "a" to "d" (0); 3 complete`},
 		// Neither another cause nor a lost key ends a range. Complete keys do.
 		{NewCatalog(nil), []Finding{between("a", "c", plan.FatePossible, replicastate.LossSST),
 			between("c", "f", plan.FatePossible, replicastate.LossEntries),

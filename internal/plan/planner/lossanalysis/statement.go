@@ -62,7 +62,27 @@ func (la *Analysis) stateLosses(doubts []*doubt) *plan.Losses {
 				Rows:  1,
 				Since: t.CommitTS - 1, Until: t.CommitTS}})
 	}
-	return la.Catalog().OfCluster(la.notes.Losses)
+	catalog := la.Catalog()
+	catalog.OtherData = la.findOtherData(doubts)
+	return catalog.OfCluster(la.notes.Losses)
+}
+
+// findOtherData returns the lossranges.Catalog.OtherData that the tears and the replicas of some
+// doubts show. A replica's activity does not tell the schema from other keys outside of tables.
+func (la *Analysis) findOtherData(doubts []*doubt) []keyrange.Span {
+	var written []keyrange.Span
+	for _, d := range doubts {
+		tables, r := la.Activity(d.assigned).Tables, d.assigned.Replica.Region
+		if len(tables) > 0 && tables[0].Table == 0 && !la.SchemaIn(r.StartKey, r.EndKey) {
+			written = append(written, d.Span)
+		}
+	}
+	for _, t := range la.Tears {
+		written = append(written, keyrange.SpanOfRows(t.Key, t.Key))
+	}
+	allTables := keyrange.Span{Start: keyrange.TableSpan(0).Start, End: []byte("u")}
+	return keyrange.Outside(keyrange.Union(written),
+		[]keyrange.Span{keyrange.SchemaSpan, allTables})
 }
 
 // rateDamage sets Lost in each problem about a damaged file, if that damage may cost data. It costs
