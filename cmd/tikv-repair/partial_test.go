@@ -152,6 +152,8 @@ func TestSeedsOfPartialOutages(t *testing.T) {
 		"a short rewind cures nothing":                      "young:weighing:12500069/1",
 		"another client has written beside TiDB's tables":   "young:weighing:13000028/3",
 		"an article has a table of its own":                 "young:weighing:13000173/3",
+		"a rewind deletes tears that it does not cure":      "young:weighing:13000190",
+		"all commits of a lag have their proof":             "young:weighing:13000463",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

@@ -122,10 +122,14 @@ func TestTradeoffIsCounted(t *testing.T) {
 }
 
 // A busy replica has missed five minutes, and the last transactions that it has missed are proven.
+// Of 2000 other commits, 1500 are from these minutes.
 func TestCuresAreEstimatedOnlyWhereNoLogReaches(t *testing.T) {
 	newer := &report.NewerTxns{Sample: new(txn.Sample), Changes: new(txn.Changes)}
 	for i := range 2000 {
-		commit := beforeOutage(0) - mvcc.TS(2*i)
+		commit := beforeOutage(1200*time.Millisecond) - mvcc.TS(2*i)
+		if i >= 1500 {
+			commit = beforeOutage(0) - mvcc.TS(2*i)
+		}
 		newer.Changes.Add(append(keyrange.RowSpan(otherTable).Start, byte(i)), commit,
 			mvcc.Peeked{Type: mvcc.WritePut, StartTS: commit - 1})
 	}
@@ -140,7 +144,7 @@ func TestCuresAreEstimatedOnlyWhereNoLogReaches(t *testing.T) {
 		"the log has only the last ten seconds":           {11, shortLog, true, 11 + 10*29},
 		"one transaction shows no rate":                   {1, shortLog, true, 1},
 		"the replica may have been idle":                  {11, shortLog, false, 11},
-		"no more than the rewind deletes":                 {101, shortLog, true, 101 + 2000},
+		"no more than have committed during the lag":      {101, shortLog, true, 101 + 1500},
 	} {
 		in, options := newOutage(1, 2, 3)
 		in.Activity[0].Busy, in.Activity[0].PauseMS = c.wasBusy, 100

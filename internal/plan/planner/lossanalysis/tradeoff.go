@@ -48,20 +48,43 @@ func (la *Analysis) weighRewinds(verdict *report.Consistency) {
 // number of proven partial transactions after t.
 func (la *Analysis) countTradeoff(o *report.Outage, t mvcc.TS, known int64,
 	answers []*report.Answer) report.Tradeoff {
+	n, hasTiDB := la.countOthers(o, t, mvcc.MaxTS, answers)
+	hidden, since, until := la.estimateHiddenCures(t)
+	if hidden > 0 { // each of them is among the commits that the survivors have from that period
+		inLag, _ := la.countOthers(o, since, until, answers)
+		hidden = min(hidden, inLag.Commits, n.Commits)
+	}
+	return report.Tradeoff{Cures: known + hidden, Others: n.Commits - hidden + la.countUncured(t),
+		Rows: n.Rows, Estimated: n.Estimated || hidden > 0, IgnoresSome: hasTiDB || n.Beats > 0}
+}
+
+// countOthers counts the user commits in (since, until] that have no known tear. hasTiDB tells that
+// it has left out some of TiDB's own.
+func (la *Analysis) countOthers(o *report.Outage, since, until mvcc.TS,
+	answers []*report.Answer) (n txn.Counts, hasTiDB bool) {
 	var others txn.Changes
-	hasTiDB := false
 	for _, a := range answers {
 		changes := report.AskNewer.Value(a).Changes
 		others.Join(changes, func(table int64, start, commit mvcc.TS) bool {
-			isOther, isOfUser := commit > t && !o.Partial[start], la.isUserData(table)
+			isOther := commit > since && commit <= until && !o.Partial[start]
+			isOfUser := la.isUserData(table)
 			hasTiDB = hasTiDB || isOther && !isOfUser
 			return isOther && isOfUser
 		})
 	}
-	n := others.Count()
-	hidden := min(la.estimateHiddenCures(t), n.Commits)
-	return report.Tradeoff{Cures: known + hidden, Others: n.Commits - hidden, Rows: n.Rows,
-		Estimated: n.Estimated || hidden > 0, IgnoresSome: hasTiDB || n.Beats > 0}
+	return others.Count(), hasTiDB
+}
+
+// countUncured counts the transactions with a tear that a rewind to t deletes, but that are not
+// among its cures.
+func (la *Analysis) countUncured(t mvcc.TS) int64 {
+	cures, uncured := la.findCures(t), map[mvcc.TS]bool{}
+	for _, tear := range la.Tears {
+		if tear.CommitTS > t && cures[tear.StartTS] == nil {
+			uncured[tear.StartTS] = true
+		}
+	}
+	return int64(len(uncured))
 }
 
 // findCures returns a tear of each transaction that a rewind to t cures. Keys without a replica are
@@ -82,8 +105,8 @@ func (la *Analysis) countKnownCures(t mvcc.TS) int64 { return int64(len(la.findC
 // estimateHiddenCures estimates the partial transactions after t whose proof TiKV has truncated
 // from the raft logs. If a busy replica has missed 60 seconds, and a log has only the last 3 of
 // them, each partial transaction in that log stands for 19 earlier ones. A single one shows no
-// rate, so the one with the largest share is left out.
-func (la *Analysis) estimateHiddenCures(t mvcc.TS) int64 {
+// rate, so the one with the largest share is left out. All have committed in (since, until].
+func (la *Analysis) estimateHiddenCures(t mvcc.TS) (n int64, since, until mvcc.TS) {
 	const leastCovered = 3 * time.Second // how often TiKV truncates a log, by default
 	cures, lagEnds := la.findCures(t), map[*decide.AssignedRange]mvcc.TS{}
 	for _, tear := range cures {
@@ -106,8 +129,9 @@ func (la *Analysis) estimateHiddenCures(t mvcc.TS) int64 {
 		lag, covered := end.Sub(max(a.Mark, t).Time()), max(end.Sub(begins.Time()), leastCovered)
 		share := one * max(lag-covered, 0).Milliseconds() / covered.Milliseconds()
 		sum, largest = sum+share, max(largest, share)
+		since, until = olderNonZero(since, max(a.Mark, t)), max(until, lagEnds[x])
 	}
-	return (sum - largest) / one
+	return (sum - largest) / one, since, until
 }
 
 // isUserData tells whether applications write the keys of a table of txn.Changes.
