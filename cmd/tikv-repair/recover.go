@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
@@ -97,6 +98,9 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	// addAdvice adds the next step for the entire cluster to the error.
 	last, addAdvice, err := a.checkBeforeRepair(cmd.Context(), command, stores, o.pd...)
 	if err != nil {
+		return err
+	}
+	if err := recommend.RefuseLostRepair(command, last.Coverage); err != nil {
 		return err
 	}
 	options := repair.ClusterOptions{Command: command, Plan: planner, PD: pdReports,

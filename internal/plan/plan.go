@@ -112,7 +112,7 @@ type Plan struct {
 	PD          *pdstate.ClusterState `json:"pd,omitempty"`
 	AfterRepair *restart.AfterRepair  `json:"after_repair,omitempty"`
 
-	// RowsIn is set only in a result of WithoutRows. It is the hash of the plan that has the rows.
+	// RowsIn is set only in a copy that lacks the rows. It is the hash of the plan that has them.
 	// Older releases refuse a plan with this field.
 	RowsIn string `json:"rows_in_plan,omitempty"`
 

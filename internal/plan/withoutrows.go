@@ -32,6 +32,12 @@ func (p *Plan) WithoutRows() *Plan {
 	return &out
 }
 
+// CarriesRows tells whether the entire plan carries rows or log entries between stores.
+func (p *Plan) CarriesRows() bool {
+	return p.RowsIn != "" || slices.ContainsFunc(p.Stores,
+		func(s StorePlan) bool { return slices.ContainsFunc(s.Actions, Action.hasRows) })
+}
+
 func (a Action) hasRows() bool {
 	l := a.Apply
 	return a.Join != nil || l != nil && (l.Rest != nil || l.Merge != nil && l.Merge.Entry != nil)

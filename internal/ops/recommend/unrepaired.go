@@ -4,9 +4,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // This file finds the stores that have lost a finished repair, and says how they get it again. Such
@@ -51,13 +53,17 @@ func (c *recommender) findWantedRepair() resume.Repair {
 // That is never so after a rewind.
 func (c *recommender) wouldRepeatChangeNothing(repairID string) bool {
 	last := c.LastRepair.Coverage
-	if last.RepairID != repairID || last.ToTS != 0 || c.HasRunningStore() || c.hasUncheckedData() {
+	if last.RepairID != repairID || last.ToTS != 0 || last.UndoFirst != nil ||
+		c.HasRunningStore() || c.hasUncheckedData() {
 		return false
 	}
+	// Without PD's safe point, the garbage of a replica can look like a difference.
+	withPD := *c
+	withPD.joinPD()
 	// The quick rehearsal mostly decides. But the repair may have cured damage in old SSTs.
 	for _, quick := range []bool{true, false} {
 		r := c.rehearser.Recover(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed,
-			Quick: quick, OnlyPlan: quick})
+			PD: withPD.pdEvidence, Quick: quick, OnlyPlan: quick})
 		if r.Err != nil || r.Plan == nil || r.Plan.Busy() > 0 {
 			return false
 		}
@@ -72,6 +78,9 @@ func (c *recommender) nextForUnrepaired() NextAction {
 	if last.RepairID != c.unrepaired.RepairID {
 		return do(Other, "no store has that repair, so run it again. If you have given it up, "+
 			"find the next step", c.command("check", nil, c.GivenDirs)).covering(isCuredByRepeat)
+	}
+	if last.UndoFirst != nil {
+		return undoFirst(last).covering(isCuredByRepeat)
 	}
 	reason := "repeat the repair on all stores"
 	if !c.hasDeployment() {
@@ -89,6 +98,27 @@ func (c *recommender) nextForUnrepaired() NextAction {
 	return next.given(hint.Words("TiKV has run on the other stores, and the rewind also deletes " +
 		"their new commits: its preview counts them. To keep those instead, run resume " + without +
 		", and replace these stores"))
+}
+
+// undoFirst advises to get the deleted replicas back, before the stores are repaired again.
+func undoFirst(last undo.Coverage) NextAction {
+	again := "then repair all stores again"
+	if last.ToTS != 0 {
+		again += ", with --to-ts " + last.ToTS.String()
+	}
+	return do(FinishRepair, "the replicas that the repair has deleted may be needed. Revert it",
+		last.UndoFirst).or(hint.Words(again))
+}
+
+// RefuseLostRepair returns the error of a repair of the cluster that must wait for an undo; nil if
+// it need not.
+func RefuseLostRepair(command string, last undo.Coverage) error {
+	if last.UndoFirst == nil {
+		return nil
+	}
+	return &errs.Error{Class: errs.ErrPlanMismatch, Op: command,
+		Reason: "a store has lost the repair " + last.RepairID + "; nothing was changed",
+		Advice: undoFirst(last).Text()}
 }
 
 func isCuredByRepeat(p problem.Problem) bool {

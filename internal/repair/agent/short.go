@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"cmp"
+
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
@@ -21,6 +23,9 @@ func withShortPlan(entire any, r backupRecord, p *plan.Plan) any {
 		ClusterID: p.ClusterID, ToTS: p.ToTS, Consistent: p.Consistent, ByHand: p.ByHand,
 		Forced: p.Forced, FailedStores: p.FailedStores, LossSummary: p.LossSummary, Price: p.Price,
 		DeletedRows: p.DeletedRows, Floors: p.Floors}
+	if p.CarriesRows() {
+		short.RowsIn = cmp.Or(p.RowsIn, p.Hash)
+	}
 	if p.Mend != nil {
 		short.Mend = new(plan.Mended)
 	}

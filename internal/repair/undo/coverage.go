@@ -1,6 +1,8 @@
 package undo
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
@@ -23,6 +25,8 @@ type Coverage struct {
 	Failed []uint64
 	// Repeat is the recover that brings all stores to the result of the repair again.
 	Repeat hint.Message
+	// UndoFirst is the undo that must precede another repair; nil if none must, or can.
+	UndoFirst hint.Message
 }
 
 // RewindsTo tells whether the repair is a rewind to t.
@@ -42,8 +46,33 @@ func findCoverage(all []*clusterRepair) Coverage {
 	if r == nil {
 		return Coverage{}
 	}
-	return Coverage{RepairID: r.RepairID, Stores: r.Plan.Changes, IsInService: r.phase == InService,
+	c := Coverage{RepairID: r.RepairID, Stores: r.Plan.Changes, IsInService: r.phase == InService,
 		ToTS: r.ToTS, Failed: r.Plan.Failed, Repeat: r.repeatCommand()}
+	// The repair may have moved rows or log entries from the replicas that it has deleted to the
+	// store that has lost it. Only an undo brings these back.
+	if r.Plan.CarriesRows && r.phase == Done && r.canUndo() && r.isLostOnAStore() {
+		c.UndoFirst = r.undoCommand()
+	}
+	return c
+}
+
+// isLostOnAStore tells whether all stores of the repair have answered, and one that it has changed
+// has no trace of it.
+func (r *clusterRepair) isLostOnAStore() bool {
+	notGiven, _ := r.storesNotGiven()
+	isUnseen := func(d *DirStatus) bool { return !d.PD && (d.Err != nil || d.Busy || d.Empty) }
+	if notGiven > 0 || slices.ContainsFunc(r.dirs, isUnseen) {
+		return false
+	}
+	holders := findHolders(r.dirs)[r.RepairID]
+	lacksRepair := func(d *DirStatus) bool {
+		return !d.PD && slices.Contains(r.Places, d.Dir) && !slices.Contains(holders, d.Dir)
+	}
+	lacksJournal := func(id uint64) bool {
+		return !r.hasJournal(func(j dirJournal) bool { return j.StoreID == id })
+	}
+	return slices.ContainsFunc(r.dirs, lacksRepair) &&
+		slices.ContainsFunc(r.Plan.Changes, lacksJournal)
 }
 
 // repeatCommand returns a recover with the T and the lost stores of a repair. It leaves out the

@@ -47,8 +47,7 @@ func (r *clusterRepair) findPending(s State, place relocation.Status) Pending {
 			func(d *DirStatus) bool { return d.Err != nil && !d.addedBySurvey }),
 		HasOpenJournal: r.hasJournal(dirJournal.isBegunAndNotUndone),
 		HasKeptGaps:    r.hasJournal(func(j dirJournal) bool { return j.Kept }),
-		CanUndo: !s.Discarded &&
-			!r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed })}
+		CanUndo:        r.canUndo()}
 	p.StoreDirs, p.GivenPDDirs = r.dirNames()
 	if p.PDDirs = p.GivenPDDirs; len(p.PDDirs) == 0 && r.isAtRecordedPlaces() {
 		p.PDDirs = r.PDs
@@ -66,6 +65,10 @@ func (r *clusterRepair) findPending(s State, place relocation.Status) Pending {
 		p.Finish, p.IsLeftToClean = r.finishCommand(p.HasUnknownPlaces), r.isLeftToClean()
 	}
 	return p
+}
+
+func (r *clusterRepair) canUndo() bool {
+	return !r.hasJournal(func(j dirJournal) bool { return j.Discarded || j.isStore() && j.Changed })
 }
 
 // isSettled tells whether the repair has this phase, and nothing else needs attention first.

@@ -113,6 +113,8 @@ type Decisions struct {
 	// cannot apply.
 	Consistent, Mend, Outdated bool
 	Quick                      bool
+	// CarriesRows: a store gets rows or log entries from another one.
+	CarriesRows bool
 	// OldPD: the plan was made with a directory of PD that is behind a store.
 	OldPD  bool
 	ByHand []plan.ByHand
@@ -129,6 +131,7 @@ func decisionsOf(p *plan.Plan) *Decisions {
 			d.Changes = append(d.Changes, s.StoreID)
 		}
 	}
+	d.CarriesRows = p.CarriesRows()
 	d.Quick = p.AfterRepair != nil && p.AfterRepair.Quick
 	if p.PD != nil && len(p.PD.Newest.ClientURLs) > 0 {
 		d.PDURL = p.PD.Newest.ClientURLs[0]
