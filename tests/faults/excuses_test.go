@@ -156,6 +156,33 @@ func TestExcuseOfDroppedTable(t *testing.T) {
 	}
 }
 
+func TestExcuseOfValueWithoutVersion(t *testing.T) {
+	h := newHearing(t)
+	h.life.safePoint = 15
+	long := mvcc.Write{Type: mvcc.WritePut, StartTS: 9}
+	newer := mvcc.Write{Type: mvcc.WriteDelete, StartTS: 19}
+	replica := func(value string, hasVersion, isOutdated bool) map[slot]string {
+		records := map[slot]string{valueSlot(row1, 9): value}
+		if hasVersion {
+			records[writeSlot(row1, 10)] = string(long.Append(nil))
+		}
+		if isOutdated {
+			records[writeSlot(row1, 20)] = string(newer.Append(nil))
+		}
+		return records
+	}
+	for _, c := range []struct{ hasVersion, isOutdated, hasPD, differs bool }{
+		{false, true, false, false}, {true, true, false, true}, {false, false, false, true},
+		{false, true, true, true}} {
+		h.withPD = c.hasPD
+		got := h.differing(replica("a", true, c.isOutdated),
+			replica("b", c.hasVersion, c.isOutdated))
+		if (len(got) > 0) != c.differs {
+			t.Errorf("%+v: the replicas differ in %v", c, got)
+		}
+	}
+}
+
 func TestExcuseOfLostStore(t *testing.T) {
 	h := newHearing(t)
 	h.failed = []uint64{3}

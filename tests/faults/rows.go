@@ -80,6 +80,12 @@ func versionAt(at slot, record string, values map[slot]string) (row string, v ve
 	return string(key), v, w.Type == mvcc.WritePut || v.deleted
 }
 
+// isOrphan tells whether a place is that of a long value which belongs to no version of its row.
+func (r rows) isOrphan(row string, at slot) bool {
+	return at.cf == scan.CFDefault &&
+		!slices.ContainsFunc(r[row], func(x version) bool { return valueSlot(row, x.start) == at })
+}
+
 func valueSlot(row string, start mvcc.TS) slot {
 	return slot{scan.CFDefault, string(mvcc.AppendTS([]byte(row), start))}
 }
