@@ -151,6 +151,7 @@ func TestSeedsOfPartialOutages(t *testing.T) {
 		"no survivor has a key of the missed transactions":  "young:weighing:12500143",
 		"a short rewind cures nothing":                      "young:weighing:12500069/1",
 		"another client has written beside TiDB's tables":   "young:weighing:13000028/3",
+		"the same, and these keys look idle":                "weighing:13000436",
 		"an article has a table of its own":                 "young:weighing:13000173/3",
 		"a rewind deletes tears that it does not cure":      "young:weighing:13000190",
 		"all commits of a lag have their proof":             "young:weighing:13000463",

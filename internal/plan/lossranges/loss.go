@@ -349,13 +349,12 @@ func (c *Catalog) listNames(s keyrange.Span, ids []int64) string {
 // hasNothingToName tells whether the summary by table omits a range, because it most likely had no
 // data. An example is the unused keys between two tables.
 //
-// A range is never omitted if it has a table or counted rows, or if the cluster has no known
-// tables. One with OtherData is omitted only if it is idle.
+// A range is never omitted if it has a table, counted rows or OtherData, or if the cluster has no
+// known tables.
 func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 	switch {
-	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0:
-		return false
-	case r.Fate != plan.FateIdle && keyrange.Touches(c.OtherData, r.Span):
+	case len(c.ids) == 0 || r.Table != 0 || len(r.Tables) > 0 || r.Rows > 0,
+		keyrange.Touches(c.OtherData, r.Span):
 		return false
 	case r.Owner == loss.Schema:
 		// Omit the keys of the schema only if no schema was found, and nothing was written there.

@@ -85,10 +85,10 @@ func TestLabels(t *testing.T) {
 		{bank, []Finding{finding(nil, encoded("r\x00\x00\x01"), plan.FatePossible, 0)},
 			`possibly-lost: keys up to "r\x00\x00\x01" (0); 1 complete`},
 		// Beside TiDB, keys outside of tables count only if another client has written there.
-		{mixed, []Finding{between("a", "d", plan.FatePossible, replicastate.LossEntries),
+		{mixed, []Finding{between("a", "d", plan.FateIdle, replicastate.LossEntries),
 			between("p", "q", plan.FateLost, replicastate.LossNoReplica),
 			between("r", "s", plan.FateLost, replicastate.LossNoReplica)},
-			`lost: keys from "r" to "s" (0); possibly-lost: keys from "a" to "d" (0); 3 complete`},
+			`lost: keys from "r" to "s" (0); no-recent-write: keys from "a" to "d" (0); 3 complete`},
 		// Neither another cause nor a lost key ends a range. Complete keys do.
 		{NewCatalog(nil), []Finding{between("a", "c", plan.FatePossible, replicastate.LossSST),
 			between("c", "f", plan.FatePossible, replicastate.LossEntries),
