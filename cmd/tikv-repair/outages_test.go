@@ -364,6 +364,8 @@ func TestSeedsOfTiredOperators(t *testing.T) {
 		"resume starts replicas that differ in old rows": "tired:175",
 		"an old version has a wrong gc_fence":            "young:nolull:tired:12220246/1,2,4",
 		"a snapshot brings cured damage back":            "young:nolull:tired:7/1,3",
+		"a snapshot takes the joined rows away":          "young:tired:13001170",
+		"a snapshot returns after uneven GC":             "young:tired:13001070/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
@@ -385,6 +387,7 @@ func TestSeedsOfExcuses(t *testing.T) {
 	for name, seed := range map[string]string{
 		"a flag is left from a T that the operator has given up": "12601451",
 		"the only survivor has an undecodable region record":     "12600840",
+		"a value without a version differs":                      "young:nolull:tired:13001465/1,3",
 		"GC is one minute behind, and nobody tells that":         "12600726",
 		"no raft log refutes the wrong value of a majority":      "tired:42",
 		"GC has left a row of a dropped table without its value": "reading:12210021/1,2,3,4",
