@@ -37,8 +37,8 @@ func spanFinderOfKeys(lower, upper []byte) spanFinder {
 }
 
 // findSuspects compares the replicas that r needs, warns of the differences, and adds the
-// suspects to o. If no replica can be preferred, it adds a doubt to known. It returns the differences
-// of the regions whose records contradict each other.
+// suspects to o. If no replica can be preferred, it adds a doubt to known. It returns the
+// differences of the regions whose records contradict each other.
 func (a *App) findSuspects(ctx context.Context, stores []rpc.Client, r rowRequest,
 	o *cluster.Options, known *export.Known) (ofRecords []plan.Difference, _ error) {
 	options := a.compareOptionsFor(r)
