@@ -43,6 +43,13 @@ func (la *Analysis) findDroppedInLogs() []keyrange.Span {
 	return la.findDropped(undefined, la.ReachedSafePoint())
 }
 
+// mayBeDropped tells whether TiDB's schema does not define a table. GC may then have destroyed its
+// keys, and no reader misses them.
+func (la *Analysis) mayBeDropped(table int64) bool {
+	_, isDefined := la.Reports.Tables[table]
+	return table != 0 && !isDefined && len(la.Reports.Tables) > 0
+}
+
 // findDropped returns the keys of those of some tables that were dropped before a safe point.
 func (la *Analysis) findDropped(tables map[int64]bool,
 	safePoint mvcc.TS) (dropped []keyrange.Span) {

@@ -55,10 +55,13 @@ func (la *Analysis) stateLosses(doubts []*doubt) *plan.Losses {
 		if !t.Assigned.HasReplica() || la.Joins[t.Assigned.Survivors] || t.CommitTS > la.LastTS() {
 			continue
 		}
-		key := mvcc.EncodeBytes(nil, t.Key)
+		key, fate := mvcc.EncodeBytes(nil, t.Key), plan.FateLost
+		if la.mayBeDropped(keyrange.TableOf(key)) {
+			fate = plan.FatePossible
+		}
 		la.notes.Losses = append(la.notes.Losses, lossranges.Finding{
 			Span: keyrange.Span{Start: key, End: append(slices.Clip(key), 0)},
-			MissingWrites: plan.MissingWrites{Fate: plan.FateLost, Cause: replicastate.LossTorn,
+			MissingWrites: plan.MissingWrites{Fate: fate, Cause: replicastate.LossTorn,
 				Rows:  1,
 				Since: t.CommitTS - 1, Until: t.CommitTS}})
 	}
