@@ -76,7 +76,7 @@ export STORES=h2 PD=h1 LOST='1 3'
 TO_TS=min-resolved-ts ends 0 "$repair" plan --force=most-rows-lost
 says 470610604671107073
 ends 0 "$repair" apply
-says "resume --pd-url .* --plan $WORK/plan.json"
+says "resume --tiup prod --pd-url .*/store2$"
 released store2
 
 title 'a rewind that loses most rows is refused by plan; two stores on one host'
