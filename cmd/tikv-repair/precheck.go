@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"os"
 	"slices"
 	"time"
 
@@ -78,7 +79,8 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, o *planOptions, planner pl
 			a.FindEarlierRewinds(ctx, dirs, planner.ToTS)...)
 	}
 	isNeedless := run.MakesStopNeedless(cmd.Name(), outlook)
-	if run.Reports != nil && !isNeedless {
+	// A step of the script only stops the servers. It does not know the repair that will follow.
+	if run.Reports != nil && !isNeedless && os.Getenv(scriptStepEnv) == "" {
 		if err := a.rehearseRepair(cmd, o, run, &outlook); err != nil {
 			return withoutStop(err)
 		}
