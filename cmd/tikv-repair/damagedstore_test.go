@@ -57,6 +57,10 @@ func TestReadersNeedNoDamagedStoreBesideAMajority(t *testing.T) {
 			for i, dir := range storeTrio[:fixtures.Sample(1, 3)] {
 				s := newSite(t, "tidb-mistakes")
 				s.damageStore(dir, damage)
+				if dir == "/store1" { // it has the only replicas of the tables 112 and 132
+					s.wantDoubt(damage.reason, lines[0], s.dirs...)
+					continue
+				}
 				for _, line := range lines {
 					if got, _ := s.run(0, line, s.dirs...); got != want[line] {
 						t.Errorf("%s: other rows beside the damaged %s", line, dir)
