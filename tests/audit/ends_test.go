@@ -147,7 +147,7 @@ func TestLongRewindNeedsAProof(t *testing.T) {
 		}
 		ofPrimary, wantReason := a, "cures no known partial transaction"
 		if isProven {
-			ofPrimary, wantReason = b, "partial transactions and deletes"
+			ofPrimary, wantReason = b, "cures 40 partial transactions"
 		}
 		receive(t, dir+"/s1", true, writeSteadily(a, ofPrimary, time.Hour))
 		receive(t, dir+"/s4", true, writeSteadily(b, b, 55*time.Minute))
