@@ -101,8 +101,8 @@ func (c *Cluster) doubtsOfGC(ctx context.Context, spans []cluster.Span) (all []D
 	}
 	for _, m := range traced {
 		all = append(all, Doubt{Reason: unknownSafePoint, StoreID: m.StoreID,
-			What: fmt.Sprintf("%s: GC may have deleted rows of %s, and %s", m.Dir(), t.RFC3339(),
-				why), Next: hint.Words(next)})
+			What: fmt.Sprintf("store %d: GC may have deleted rows of %s, and %s", m.StoreID,
+				t.RFC3339(), why), Next: hint.Words(next)})
 	}
 	return all, err
 }
