@@ -271,6 +271,27 @@ func TestUndoMakesTheFilesVoid(t *testing.T) {
 	s.run(12, "deleted-rows", s.dirs...)
 }
 
+func TestUndoOfACopyLeavesTheFileValid(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	file := s.runPriced(reset).DeletedRows.File
+	before := s.file(file)
+	copied := fixtures.Clone(t, s.mem)
+	if err := copied.Rename(s.dirs[0], "/copy"); err != nil {
+		t.Fatal(err)
+	}
+	if err := fixtures.ClonePath(copied, s.mem, "/copy"); err != nil {
+		t.Fatal(err)
+	}
+	out, _ := s.run(0, "undo --yes", "/copy")
+	if !strings.Contains(out, "is a copy") || !bytes.Equal(s.file(file), before) {
+		t.Error(out)
+	}
+	s.run(0, "undo --yes", s.dirs...)
+	if left := s.listReceipts(); !slices.Equal(left, []string{file[1:] + ".undone"}) {
+		t.Error(left)
+	}
+}
+
 func TestPreviewPromisesNoFileInAReadOnlyDirectory(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	s.inject = func(op errorfs.Op) error {

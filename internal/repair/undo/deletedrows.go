@@ -48,7 +48,8 @@ func (g *group) refuseUnsavedRows() error {
 }
 
 // voidRows makes the deleted-rows files of the repair void. It comes before the first store is
-// restored, so that no interruption can leave a valid file beside restored rows.
+// restored, so that no interruption can leave a valid file beside restored rows. The undo of a
+// copy leaves them valid: the original still lacks the rows.
 func (g *group) voidRows() (voided []string) {
 	fs := g.options.ControlFS
 	for _, d := range g.dirs {
@@ -58,6 +59,11 @@ func (g *group) voidRows() (voided []string) {
 		}
 		for _, path := range slices.Concat([]string{b.DeletedRows}, b.LaterRows) {
 			if path == "" {
+				continue
+			}
+			if d.IsCopy {
+				d.notes = append(d.notes, "the store is a copy, so "+path+" stays valid for the "+
+					"original. Do not enter it into this cluster")
 				continue
 			}
 			fsys.RemoveAbandoned(fs, fs.PathDir(path))

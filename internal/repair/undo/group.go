@@ -73,6 +73,8 @@ type Chosen struct {
 	// still on the machine on which it was then.
 	Places   []string
 	SameHost bool
+	// IsCopy: the directory in which the repair ran is another one, and still has the repair.
+	IsCopy bool
 }
 
 // Locate implements rpc.Located.

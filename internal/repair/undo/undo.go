@@ -211,6 +211,7 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	l.addDetail(c.Backup)
 	// Nothing is left to do if the repair is undone, and its fence is gone.
 	c.Backup.Unchanged = t.J.State == journal.Undone && (f == nil || f.PlanID != t.J.PlanID)
+	c.IsCopy, _ = t.IsCopy()
 	// The caller needs these facts to find and check the other stores of the repair.
 	if p := planOf(t); p != nil {
 		for _, s := range p.Stores {
