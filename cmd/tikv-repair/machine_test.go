@@ -100,7 +100,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 			"find . -type f -exec chmod a-x {} +", nil)
 		back := undoCommand(command, stores)
 		if strings.Contains(command, " reset ") {
-			back = strings.Replace(back, "undo", "discard", 1)
+			back = strings.Replace(back, "undo", "discard --force=rows-not-saved", 1)
 		}
 		for _, script := range []string{command + " --yes", back} {
 			shell(t, dir, "umask 077; export SUDO_UID=1000 SUDO_GID=1000; "+script, nil)
@@ -112,7 +112,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 				if st.IsDir() {
 					want = 0o750
 				} else if n := strings.TrimSuffix(st.Name(), ".short"); n == "plan.json" ||
-					n == "result.json" {
+					n == "result.json" || filepath.Base(filepath.Dir(path)) == "deleted-rows" {
 					want = 0o600 // they can hold values
 				} else if strings.HasPrefix(st.Name(), "deleted-rows-") {
 					want, uid, gid = 0o600, 1000, 1000 // beside the store, for the user of sudo
