@@ -108,9 +108,11 @@ func TestEachDamage(t *testing.T) {
 // TestEachDamageOfRareClusters is TestEachDamage for states that few seeds reach.
 func TestEachDamageOfRareClusters(t *testing.T) {
 	damageInEachWay(t,
+		292, // as 500, and only its commit index shows that another disk has lost entries
 		297, // a deleted replica has an uncommitted write behind an ingest
 		367, // the intact replica has a committed ingest, and its last entry was replaced
 		500, // a store with old data has only the raft log of a region that it had split off
+		535, // as 292
 		577, // as 297, behind a split
 		617, // a replica must not be asked for entries that it only borrows
 	)

@@ -21,16 +21,16 @@ func simPrint(a, b uint64) (f replicastate.Fingerprint) {
 // report is what collect would say about the stores that are left.
 func (c *simCluster) report(toTS mvcc.TS) (in report.Input) {
 	for _, s := range c.stores {
-		logs := map[uint64]uint64{}
+		logs, commits := map[uint64]uint64{}, map[uint64]uint64{}
 		for _, p := range s.logs {
 			if s.peer(p.region) == nil && simFind(s.tombs, p.region) == nil {
-				logs[p.region] = p.last()
+				logs[p.region], commits[p.region] = p.last(), min(p.commit, p.last())
 			}
 		}
 		in.Stores = append(in.Stores, &report.StoreReport{ClusterID: 1, StoreID: s.id,
 			Engine:     report.EngineV1,
 			APIVersion: "V1", ToTS: toTS, MaxID: c.nextID, SafePoint: 1,
-			Fingerprint: simPrint(s.id, 0), FailedBefore: s.failed, Logs: logs})
+			Fingerprint: simPrint(s.id, 0), FailedBefore: s.failed, Logs: logs, LogCommits: commits})
 		for _, p := range s.peers {
 			in.AddPeer(p.report())
 		}

@@ -96,8 +96,10 @@ type StoreReport struct {
 	// stores know them. The report was made with these replacements. nil: there are none.
 	Recall *Recall `json:"recall,omitempty"`
 	// Logs has the last index of each raft log without a region record, by region id. An unapplied
-	// split can create such a region again, which then finds that log.
-	Logs map[uint64]uint64 `json:"logs_without_region,omitempty"`
+	// split can create such a region again, which then finds that log. LogCommits has their commit
+	// indexes.
+	Logs       map[uint64]uint64 `json:"logs_without_region,omitempty"`
+	LogCommits map[uint64]uint64 `json:"commits_of_logs_without_region,omitempty"`
 
 	// Fingerprint of the store: ids, CURRENT, live files and sizes, WAL sizes, region records and
 	// raft states.

@@ -155,7 +155,7 @@ func (c *collector) run(ctx context.Context) error {
 	}
 	c.head.NewestCommit, c.head.NewestTime = m.Newest, m.Newest.RFC3339()
 	c.regions, c.head.MaxID, c.head.MaxTS = m.Regions, m.ID, m.TS
-	if c.head.Logs, err = c.logsWithoutRecord(); err != nil {
+	if err := c.noteLogsWithoutRecord(); err != nil {
 		return err
 	}
 	if err := c.writeLine(&c.head); err != nil {
@@ -201,35 +201,38 @@ func (c *collector) run(ctx context.Context) error {
 	return c.writeLine(&c.end)
 }
 
-// logsWithoutRecord finds the regions that have a raft log, but no region record. An unapplied
-// split can create such a region again. The result maps the region id to the last log index. A log
-// counts only if it is readable, and begins with the first entry of a new region.
-func (c *collector) logsWithoutRecord() (map[uint64]uint64, error) {
+// noteLogsWithoutRecord sets Logs and LogCommits of the head. A log counts only if it is readable,
+// and begins with the first entry of a new region.
+func (c *collector) noteLogsWithoutRecord() error {
 	ids, err := c.store.Raft.Regions()
 	if err != nil {
-		return nil, err
+		return err
 	}
-	out := map[uint64]uint64{}
-	for _, id := range ids {
-		out[id] = 0
-	}
+	isRecorded := map[uint64]bool{}
 	if err := c.store.EachRegion(func(r scan.Region) error {
-		delete(out, r.ID)
+		isRecorded[r.ID] = true
 		return nil
 	}); err != nil {
-		return nil, err
+		return err
 	}
-	for id := range out {
+	c.head.Logs, c.head.LogCommits = map[uint64]uint64{}, map[uint64]uint64{}
+	for _, id := range ids {
+		if isRecorded[id] {
+			continue
+		}
 		first, last, ok, err := c.store.Raft.Bounds(id)
-		if err != nil && !errs.Unreadable(err) {
-			return nil, err
+		if err == nil && ok && first == raftstate.InitLogIndex+1 {
+			c.head.Logs[id] = last
+			var state *raftstate.RaftLocalState
+			if state, err = c.store.RaftStateOf(id); err == nil && state != nil {
+				c.head.LogCommits[id] = min(state.HardState.Commit, last)
+			}
 		}
-		out[id] = last
-		if !ok || err != nil || first != raftstate.InitLogIndex+1 {
-			delete(out, id)
+		if err != nil && !errs.Unreadable(err) {
+			return err
 		}
 	}
-	return out, nil
+	return nil
 }
 
 // fillHead fills the head, except for the numbers that need a pass over the regions. It also finds

@@ -10,10 +10,10 @@ import (
 
 // A store whose database has gone back behind a split still has the raft log of the child, without
 // a region record: an orphan log. When TiKV applies the split again, the child goes on with that
-// log. A report has only its last index, so the plan cannot take its entries, and must name them.
+// log. A report has only its indexes, so the plan cannot take its entries, and must name them.
 
-// orphanLogEnd returns the last entry of an orphan log of g that a majority has, or may have had
-// before its logs were damaged, and the store of that log; 0: there is none.
+// orphanLogEnd returns the last entry of an orphan log of g that is committed, or that a majority
+// has, or may have had before its logs were damaged, and the store of that log; 0: there is none.
 func (in *Input) orphanLogEnd(g *RegionReplicas) (end, store uint64) {
 	region := in.Latest(g.Peers)
 	for _, member := range region.Peers {
@@ -24,7 +24,10 @@ func (in *Input) orphanLogEnd(g *RegionReplicas) (end, store uint64) {
 		mayHaveLogged := func(q raftstate.Peer) bool {
 			return in.logEndOn(g, q.StoreID) >= last || in.storeLostEntries[q.StoreID]
 		}
-		if last > max(end, raftstate.InitLogIndex) && replicastate.Quorum(region, mayHaveLogged) {
+		if last > 0 && !replicastate.Quorum(region, mayHaveLogged) {
+			last = in.Store(member.StoreID).LogCommits[g.id]
+		}
+		if last > max(end, raftstate.InitLogIndex) {
 			end, store = last, member.StoreID
 		}
 	}
