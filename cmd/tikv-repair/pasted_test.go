@@ -130,29 +130,14 @@ func TestCheckOfAParentNamesItsDirectories(t *testing.T) {
 	w.run(10, "check /playground", "/playground/tikv-0/data")
 }
 
-func TestLongCheckPrintsItsCommandFirst(t *testing.T) {
+func TestCheckSkipsALongDryRun(t *testing.T) {
 	w := newPower3(t)
-	run := func(line string) (out, said string) {
-		var stdout, stderr strings.Builder
-		e := memEnv(w.mem, &stdout, &stderr)
-		e.Patience = time.Nanosecond
-		newApp(e).Run(t.Context(), strings.Fields(line))
-		return stdout.String(), stderr.String()
-	}
-	const command = "tikv-repair recover --failed-stores 4,5 --pd /pd /store0\n"
-	if out, said := run("check /pd /store0"); !strings.Contains(said, "does its own checks") ||
-		!strings.Contains(said, command) || !strings.Contains(out, command) ||
-		!strings.Contains(said, "or with --quick") || strings.Contains(out, "--quick") {
-		t.Errorf("after a lost majority:\n%s%s", said, out)
-	}
-	if _, said := run("check /pd" + threeStores); strings.Contains(said, "recover") {
-		t.Errorf("of a sound cluster:\n%s", said)
-	}
 	w.flip("/store1/db/000024.sst", 5000)
-	if out, _ := run("check /pd" + threeStores); !strings.Contains(out, "If it finds a further "+
-		"loss, it refuses") {
-		t.Errorf("check has read the stores twice:\n%s", out)
-	}
+	var out strings.Builder
+	e := memEnv(w.mem, &out, &out)
+	e.Patience = time.Nanosecond
+	newApp(e).Run(t.Context(), strings.Fields("check /pd"+threeStores))
+	contains(t, out.String(), "If it finds a further loss, it refuses")
 }
 
 func TestWithoutARewindTheFlagChangesNothing(t *testing.T) {

@@ -98,8 +98,7 @@ func (fs storesInUse) LockFile(name string, kind fsys.LockKind, mode fsys.LockMo
 	return fs.FS.LockFile(name, kind, mode)
 }
 
-// check reads no rows of running stores, so early advice would only say all twice.
-func TestTiupOffersQuickOnceWhileSurvivorsRun(t *testing.T) {
+func TestTiupAdvisesQuickWhileSurvivorsRun(t *testing.T) {
 	p := newLostSite(t, playPD(t).URL)
 	p.runUnits()
 	// The fixture has no SST that would take time to read.
@@ -114,12 +113,9 @@ func TestTiupOffersQuickOnceWhileSurvivorsRun(t *testing.T) {
 		far.FS = storesInUse{far.FS, []string{"/store"}}
 		term.ServeFar(t.Context(), far, addCommands, pipes)
 	}
-	e.Patience = time.Nanosecond
+	e.LargeStore = 1
 	newApp(e).Run(t.Context(), []string{"check", "--tiup", "prod"})
-	said := out.String()
-	if strings.Count(said, " --quick") != 1 || strings.Contains(said, "Ctrl-C") {
-		t.Error(said)
-	}
+	contains(t, lastCommand(t, out.String()), "recover ", " --quick")
 }
 
 func TestTiupSaysHowToEnableUnits(t *testing.T) {

@@ -161,6 +161,9 @@ func (d *driver) planAll(ctx context.Context, run *Options) ([]*Participant, err
 		if metDamage && d.mode.retriesOnDamage {
 			d.options.Say("a store is damaged: reading all files")
 			d.options.damageMet = err
+			if r := d.options.Rehearsal; r != nil {
+				r.MetDamage = true
+			}
 			d.options.Plan = asked // forget the results of the earlier attempts
 		} else if !errors.Is(err, errAgain) {
 			return d.members, err

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // DryRun has the options of a silent dry run. Before check suggests a repair command, it
@@ -20,6 +23,8 @@ type DryRun struct {
 	OnlyPlan bool
 	// HasReadOldData: check has found no damage in the data that ClusterOptions.Quick skips.
 	HasReadOldData bool
+	// MetDamage is set by the driver if it has begun again, to search all files.
+	MetDamage bool
 }
 
 // ErrTooLong ends a rehearsal that would read for longer than its Patience.
@@ -52,11 +57,35 @@ func (d *driver) bytesToPlan(s *clusterStore) int64 {
 }
 
 // bytesToGuard estimates the bytes that the guard reads on a store: one replica of average size for
-// each action of the plan.
+// each replica that loses rows. Most actions of a plan change only the peers of a region.
 func (d *driver) bytesToGuard(s *clusterStore) int64 {
-	part := d.plan.Store(s.StoreID)
+	return s.load.OfReplicas(countLosers(d.plan, s.StoreID, d.options.Quick))
+}
+
+// countLosers returns how many replicas of a store a plan deletes, empties or joins with others, or
+// leaves as learners whose rows the leader may replace. With quick, the guard skips a learner that
+// has the same log as the replica that the plan prefers.
+func countLosers(p *plan.Plan, store uint64, quick bool) (n int) {
+	part := p.Store(store)
 	if part == nil {
 		return 0
 	}
-	return s.load.OfReplicas(len(part.Actions))
+	lagsBehind := map[uint64]bool{}
+	for _, r := range p.Regions {
+		logs := map[uint64]report.RaftNumbers{}
+		for _, s := range r.Survivors {
+			logs[s.StoreID] = s.RaftNumbers
+		}
+		lagsBehind[r.ID] = logs[store].Applied != logs[r.WinnerStore].Applied ||
+			logs[store].Last != logs[r.WinnerStore].Last
+	}
+	for _, a := range part.Actions {
+		own, _ := a.New.Region.PeerOn(store)
+		isReplaced := own.Role == raftstate.Learner &&
+			(!quick || a.Apply != nil || lagsBehind[a.RegionID])
+		if a.Kind == plan.ActionTombstone || a.DeleteData || a.Join != nil || isReplaced {
+			n++
+		}
+	}
+	return n
 }

@@ -90,9 +90,6 @@ func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs,
 	// For check, an unreadable sector has the exit status of a problem that it has found.
 	a.Opener.BadSectorClass = errs.ErrProblems
 	a.estimateReading(ctx, c)
-	if err := a.adviseEarly(ctx, *c); err != nil {
-		return err
-	}
 	v, err := a.judge(ctx, c)
 	if err != nil {
 		return err
@@ -214,13 +211,8 @@ func (a *App) checkStores(ctx context.Context, c *checkRun) error {
 		c.options.Sums = new(c.compareOptions.Rule())
 	}
 	a.Track(a.TryReach(c.StoreDirs))
-	for _, o := range datadir.AskCheck.Try(ctx, c.stores, c.options) {
-		if o.Err == nil {
-			c.HasBadSectors = c.HasBadSectors || o.Answer.Holes
-			// This refuses a store of TiFlash. In any other result it notes the ids of TiFlash, so
-			// that they do not count as missing stores.
-			o.Err = o.Answer.Result.KnowTiFlash(c.PD)
-		}
+	for _, o := range a.readEnough(ctx, c) {
+		c.HasBadSectors = c.HasBadSectors || o.Answer.Holes
 		switch {
 		case errors.Is(o.Err, errs.ErrInterrupted):
 			return o.Err
@@ -231,6 +223,22 @@ func (a *App) checkStores(ctx context.Context, c *checkRun) error {
 		}
 	}
 	return nil
+}
+
+// storeOutcome is the result of the check of one store, or its error.
+type storeOutcome = rpc.Outcome[datadir.CheckAnswer]
+
+// askStores lets each store check itself.
+func (c *checkRun) askStores(ctx context.Context, args datadir.CheckArgs) []storeOutcome {
+	outcomes := datadir.AskCheck.Try(ctx, c.stores, args)
+	for i, o := range outcomes {
+		if o.Err == nil {
+			// This refuses a store of TiFlash. In any other result it notes the ids of TiFlash, so
+			// that they do not count as missing stores.
+			outcomes[i].Err = o.Answer.Result.KnowTiFlash(c.PD)
+		}
+	}
+	return outcomes
 }
 
 // prepareReleaseCheck prepares --for, which asks whether another release of TiKV would start. It

@@ -54,6 +54,8 @@ type checkOutput struct {
 	Stores   []checkedStore   `json:"stores"`
 	PD       []checkedPD      `json:"pd,omitempty"`
 	Together *checkedTogether `json:"together,omitempty"`
+	// StoppedEarly: stores are missing, so check has left the old rows unread, as with --quick.
+	StoppedEarly bool `json:"stopped_early,omitempty"`
 	// Location is nil unless check has looked for it in an entire, stopped cluster.
 	Location *checkedLocation `json:"location,omitempty"`
 	// State is nil unless the last repair is mixed.
@@ -74,7 +76,7 @@ type checkOutput struct {
 func (c *checkRun) describe(v *recommend.Verdict) *checkOutput {
 	out := &checkOutput{Stores: []checkedStore{}, failures: c.failures, Choices: v.Next.Choices,
 		Steps: v.Next.Steps, OnlineRecovery: v.Next.Kind == recommend.RecoverOnline,
-		LossSummary: v.Loss.Summary}
+		LossSummary: v.Loss.Summary, StoppedEarly: c.StoppedEarly}
 	worst := func(sorted []problem.Problem) string {
 		if len(sorted) == 0 {
 			return ""

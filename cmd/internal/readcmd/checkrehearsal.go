@@ -39,6 +39,7 @@ func (r rehearser) Recover(args recommend.RecoverArgs) (out choice.DryRun) {
 	o.PD = r.reportPD(args)
 	out.Err = r.tryOn(args.Dirs, func(stores []rpc.Client) error {
 		res, err := repair.Cluster(r.ctx, stores, o)
+		out.MetDamage = o.Rehearsal.MetDamage
 		if res != nil && res.DoneBefore { // the driver then makes no plan
 			out.Plan = &plan.Plan{Final: true}
 		}

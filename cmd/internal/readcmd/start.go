@@ -25,8 +25,9 @@ func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (
 	c.IsBeforeStart, c.Resumed = true, s.Repair
 	a.estimateReading(ctx, c)
 	// A repair has examined the stores itself. Hours of reading would cost more than they can find.
-	c.Quick = s.HasClusterRepair || !c.IsCluster() || c.ReadTime > c.LongRead || s.Running != nil
-	c.options.Quick, c.ReadTime, c.LongRead = c.Quick, 0, 0
+	c.Quick = s.HasClusterRepair || !c.IsCluster() || c.ReadTime > 5*a.patience() ||
+		s.Running != nil
+	c.options.Quick, c.IsLarge = c.Quick, false
 	c.silent = true
 	// The suggested repair must not inherit flags such as --yes.
 	c.FlagsSharedWith = func(string) []hint.Arg { return a.TypedFor("check") }

@@ -65,6 +65,8 @@ type Env struct {
 	// Patience limits the time for which check reads data before it suggests a repair. 0 means one
 	// minute.
 	Patience time.Duration
+	// LargeStore is the size from which the old rows of a store take long to read. 0 means 1 GiB.
+	LargeStore int64
 	// Remote has the hooks with which tests replace the network.
 	Remote transport.Options
 

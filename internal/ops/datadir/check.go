@@ -36,8 +36,8 @@ type CheckArgs struct {
 	LocalStores int
 }
 
-// checkAnswer is the answer of one store to AskCheck.
-type checkAnswer struct {
+// CheckAnswer is the answer of one store to AskCheck.
+type CheckAnswer struct {
 	// Result is set by checkStore. It does not travel between hosts: a remote store sends Packed,
 	// from which Locate restores Result.
 	Result *check.CheckResult `json:"-"`
@@ -47,20 +47,20 @@ type checkAnswer struct {
 }
 
 // Locate implements rpc.Located.
-func (c *checkAnswer) Locate(h rpc.Host) {
+func (c *CheckAnswer) Locate(h rpc.Host) {
 	if c.isPacked() {
 		c.Result = c.Packed.Unpack(h.Locate)
 		c.Result.Dir = h.String() // check goes there again, so the host must not choose it
 	}
 }
 
-func (c *checkAnswer) isPacked() bool { return c.Packed != nil && c.Packed.Result != nil }
+func (c *CheckAnswer) isPacked() bool { return c.Packed != nil && c.Packed.Result != nil }
 
 var AskCheck = rpc.New("check", checkStore).Checked(
-	func(_ CheckArgs, c checkAnswer) bool { return c.isPacked() })
+	func(_ CheckArgs, c CheckAnswer) bool { return c.isPacked() })
 
 // checkStore checks one store alone. It runs on the host that has the directory.
-func checkStore(a job, ctx context.Context, args CheckArgs) (c checkAnswer, err error) {
+func checkStore(a job, ctx context.Context, args CheckArgs) (c CheckAnswer, err error) {
 	a.BadSectorClass = errs.ErrProblems
 	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
 		SafePoint: args.SafePoint, Open: a.readOptions(), Threads: a.Threads,

@@ -31,11 +31,12 @@ type Request struct {
 	// run already. Resumed is then the repair that they must have; zero if their journals tell.
 	IsBeforeStart bool
 	Resumed       resume.Repair
-	// IsEarly marks the quick check that gives the early advice of a long one.
-	IsEarly bool
-	// ReadTime estimates how long it takes to read all stores. If recover would read for longer
-	// than LongRead, the advice may add --quick. Both are 0 unless the check is to read all data.
-	ReadTime, LongRead time.Duration
+	// IsLarge: the old rows of a store take long to read, and ReadTime estimates that for all
+	// stores. Both are zero unless the operator has asked for a check of all data of a cluster.
+	IsLarge  bool
+	ReadTime time.Duration
+	// StoppedEarly: check has set Quick by itself, because it KnowsEnough.
+	StoppedEarly bool
 	// FlagsSharedWith returns the flags of this run that another command has, too.
 	FlagsSharedWith func(command string) []hint.Arg
 }

@@ -37,7 +37,7 @@ func (c *recommender) nextRecover() NextAction {
 	}
 	next.covers, next.Choices = isCuredByRecover, choice.Describe(r.choices(), c.commandOf)
 	next.DeclaresLost, next.ExplainsGone = len(c.missing) > 0, true
-	risk, otherSpeed := c.adviseQuick()
+	risk, slower := c.adviseQuick()
 	// The condition of the reason directly follows the names of the missing servers.
 	next = next.given(c.describeOtherPDs(), c.adviseBeyondRecover(), c.adviseLookIn(),
 		r.Warn(len(r.others) > 0), risk, c.announceLivingStores(), adviseRefusals(r.DryRun),
@@ -53,7 +53,7 @@ func (c *recommender) nextRecover() NextAction {
 	if r.possibleIdentities != nil {
 		next.Reason = c.adviseForEachCandidate()
 	}
-	return next.or(otherSpeed)
+	return next.or(slower)
 }
 
 // describeChange says how the command of another choice differs from the recommended one.
@@ -75,9 +75,6 @@ func (c *recommender) describeChange(other choice.Choice) string {
 			func(p problem.Record) bool { return p.Name == name }) {
 			without = append(without, "--force="+name)
 		}
-	}
-	if c.advisesQuick() && !isSafeWithQuick(other) {
-		without = append(without, "--quick")
 	}
 	if with != nil {
 		change = append(change, "with "+strings.Join(with, " "))
@@ -107,15 +104,14 @@ func (c *recommender) adviseForEachCandidate() hint.Message {
 	next := hint.Say("%s has lost its id. ONLY if the other stores are permanently lost, %s",
 		r.dirWithoutID, r.Purpose())
 	for _, candidate := range r.possibleIdentities {
-		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.RecoverFlags, false)
+		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.RecoverFlags)
 		next = joinAdvice(next, hint.Say("if it is %s: %s", candidate, command))
 	}
 	return next
 }
 
 // recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
-func (c *recommender) recoverCommand(missing []MissingStore, t choice.RecoverFlags,
-	quick bool) hint.Message {
+func (c *recommender) recoverCommand(missing []MissingStore, t choice.RecoverFlags) hint.Message {
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
 	if c.recovery.raftLost {
@@ -126,7 +122,7 @@ func (c *recommender) recoverCommand(missing []MissingStore, t choice.RecoverFla
 			"--cluster-id", fmt.Sprint(r.clusterID))...)
 	}
 	flags = append(flags, literal(t.Flags()...)...)
-	if quick {
+	if c.advisesQuick() {
 		flags = append(flags, literal("--quick")...)
 	}
 	if c.pdSummary != nil { // PD can be read, and belongs to this cluster
@@ -201,8 +197,7 @@ func (c *recommender) commandOf(way choice.Choice) hint.Message {
 	if c.recovery.possibleIdentities != nil {
 		return nil
 	}
-	quick := c.advisesQuick() && isSafeWithQuick(way)
-	return c.recoverCommand(c.missing, way.RecoverFlags, quick)
+	return c.recoverCommand(c.missing, way.RecoverFlags)
 }
 
 // adviseRefusals says why a command will refuse, and what the operator can do then.

@@ -3,7 +3,6 @@ package recommend
 import (
 	"slices"
 
-	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
@@ -25,6 +24,8 @@ type recoverRehearsal struct {
 	// onlyPlan stops the rehearsal as soon as it has a plan. That is faster, but misses the
 	// refusals of the later steps.
 	onlyPlan bool
+	// seemsIntact: neither check nor a dry run has met a sign of damage.
+	seemsIntact bool
 	// planWithoutRewind is the plan of the rehearsal without a rewind; nil if that has made none.
 	planWithoutRewind *plan.Plan
 	// survey takes its place if weighUnrehearsed has succeeded.
@@ -39,7 +40,8 @@ type recoverRehearsal struct {
 func (c *recommender) findRecoverCommand() *recoverRehearsal {
 	// A cluster without damage mostly needs nothing, or a rewind. The plan is enough to tell which.
 	// One without a quorum needs a repair, so a rehearsal that ends at the plan would be repeated.
-	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly() && !c.noQuorum}
+	r := &recoverRehearsal{onlyPlan: c.rehearsesQuickly() && !c.noQuorum,
+		seemsIntact: !c.hintsAtDamage()}
 	for changed := true; changed; changed = c.adjust(r) {
 		r.DryRun = c.rehearseRecover(r, choice.RecoverFlags{Kind: choice.KeepAll})
 	}
@@ -81,6 +83,7 @@ func (r *recoverRehearsal) rewinds() bool { return r.Kind != choice.KeepAll }
 func (c *recommender) rehearseRecover(r *recoverRehearsal, t choice.RecoverFlags) choice.DryRun {
 	rehearsal := c.rehearser.Recover(c.recoverArgs(r, t))
 	c.countCheckpoints(rehearsal.Plan)
+	r.seemsIntact = r.seemsIntact && !rehearsal.MetDamage
 	return rehearsal
 }
 
@@ -105,19 +108,8 @@ func (c *recommender) recoverArgs(r *recoverRehearsal, t choice.RecoverFlags) Re
 	return args
 }
 
-// rehearsesQuickly tells whether a rehearsal can skip old data: check has read it and has found no
-// sign of damage, or the command will have --quick.
+// rehearsesQuickly tells whether a rehearsal can skip old data: the operator has asked for that, or
+// nothing hints at damage.
 func (c *recommender) rehearsesQuickly() bool {
-	if c.Quick {
-		return true
-	}
-	return len(c.errorsOfStores()) == 0 && !slices.ContainsFunc(c.allProblems(), mayBeLostRecord)
-}
-
-// mayBeLostRecord tells whether a problem names raft records of a region that has no region record
-// (State is ""). They may be harmless leftovers, or damage may have destroyed the region record. A
-// single store cannot tell, so it only warns. The planner can, from the other replicas.
-func mayBeLostRecord(p problem.Problem) bool {
-	leftover, ok := problem.Facts(p).(*problem.RegionLeftover)
-	return ok && leftover.State == ""
+	return c.Quick && !c.StoppedEarly || !c.hintsAtDamage()
 }

@@ -109,6 +109,6 @@ func (c *recommender) nextIfUndamaged(down []string) NextAction {
 func (c *recommender) guessRecoverCommand() *recoverRehearsal {
 	r := &recoverRehearsal{raftLost: slices.ContainsFunc(c.errors(), isRaftMissing)}
 	r.Kind, r.DryRun = choice.Consistent, choice.UnknownOutcome()
-	r.Forecast.All = c.ReadTime
+	r.seemsIntact = !c.hintsAtDamage()
 	return r
 }

@@ -129,10 +129,9 @@ func (c *recommender) sumUp(next NextAction) (Grade, string) {
 	say(c.lacksSQL(), "SQL is NOT available: no TiDB is running")
 	say(c.hasSplitPD(), "the PD members have different histories")
 	isInconsistent := len(bad) == 0 && c.crossCheck.Worst() > problem.Warning
-	hasReadAll := !c.Quick && !c.HasRunningStore()
-	say(isInconsistent && hasReadAll,
+	say(isInconsistent && c.hasReadAll(),
 		"each directory is intact, but they are inconsistent with each other")
-	say(isInconsistent && !hasReadAll, "the directories are inconsistent with each other")
+	say(isInconsistent && !c.hasReadAll(), "the directories are inconsistent with each other")
 	say(len(c.listFullDirs()) > 0, "a disk is full")
 	say(c.waitsForSilentPD() && !c.noQuorum, "PD runs, but does not answer")
 	say(len(bad) == 0 && c.asksForUnknownLine(),
@@ -157,6 +156,7 @@ func (c *recommender) sumUp(next NextAction) (Grade, string) {
 	say(len(bad) == 0 && c.Nodes.Live.hasRunningPD() &&
 		slices.ContainsFunc(c.crossCheck.Problems, hasType[*problem.RelaxedReplicas]),
 		"the cluster may not survive the next loss, because its replicas are not restored")
+	say(c.StoppedEarly, "old rows were NOT checked")
 	if len(bad) > 0 {
 		return grade, strings.Join(bad, "; ")
 	}

@@ -64,10 +64,6 @@ func newWorld() *world {
 	return w
 }
 
-func (w *world) setReadTime(d time.Duration) {
-	w.LongRead, w.ReadTime, w.repair.Forecast.All = 5*time.Minute, d, d
-}
-
 func (w *world) Recover(args RecoverArgs) choice.DryRun {
 	if len(args.FailedStores) > 1 || len(w.stores[0].Problems) > 0 {
 		return w.repair
@@ -152,9 +148,9 @@ var events = map[string]func(*world){
 		w.Nodes.Live, w.stores[0].Result.Running = &Live{Running: []string{"/s1"}}, true
 	},
 	"silentPD": func(w *world) { w.Nodes.Live, w.pds = &Live{PDRuns: true}, nil },
-	"early":    func(w *world) { w.IsEarly, w.Quick = true, true },
-	"small":    func(w *world) { w.setReadTime(5 * time.Minute) },
-	"large":    func(w *world) { w.setReadTime(4 * time.Hour) },
+	"early":    func(w *world) { w.StoppedEarly, w.Quick = true, true },
+	"large":    func(w *world) { w.IsLarge, w.ReadTime = true, 4*time.Hour },
+	"badBlock": func(w *world) { w.repair.MetDamage = true },
 	"tooLong":  func(w *world) { w.repair.Err = repair.ErrTooLong },
 }
 
@@ -213,13 +209,15 @@ func TestNextStep(t *testing.T) {
 		{"newerPD lost lost", Recover, false, plain + "$"}, // the survivor may just lag
 
 		{"lost lost early large", Recover, false, "60 s.*" + quick + "; or without --quick.*4 h$"},
-		{"lost lost early large tooLong", Recover, false, plain + "; or with --quick"},
+		{"lost lost early large tooLong", Recover, false, quick + "; or without --quick"},
+		{"lost lost early large empty", Recover, true, quick + "; or without --quick"},
 		{"lost lost early large damaged", Recover, true, plain + "$"},
-		{"lost lost early small", Recover, false, plain + "$"},
-		{"lost lost large", Recover, false, "permanently lost, repair.*" + plain + "$"},
+		{"lost lost early large badBlock", Recover, false, plain + "$"},
+		{"lost lost large", Recover, false, "check has read all data.*" + quick + "$"},
+		{"damaged large", Recover, true, "recover --pd /pd /s1 /s2 /s3$"},
 		{"lost lost running large", Recover, false,
-			plain + "; or with --quick.*a minute or more instead of about 4 h"},
-		{"lost lost running small", Recover, false,
+			"a minute or more.*" + quick + "; or without --quick.*4 h$"},
+		{"lost lost running", Recover, false,
 			"stops the entire cluster; missing[^-]*tikv-repair " + plain + "$"},
 	} {
 		v := play(t, strings.Fields(c.events)...)
@@ -230,27 +228,6 @@ func TestNextStep(t *testing.T) {
 		if v.Next.Kind != c.kind || v.Fails != c.fails ||
 			!regexp.MustCompile(c.says).MatchString(says) {
 			t.Errorf("%q: kind %q, fails %t: %s", c.events, v.Next.Kind, v.Fails, says)
-		}
-	}
-}
-
-// A rehearsal vouches only for its own command.
-func TestQuickOnlyInChoicesThatWereRehearsedToTheirEnd(t *testing.T) {
-	c := &recommender{}
-	c.FlagsSharedWith = func(string) []hint.Arg { return nil }
-	c.IsEarly, c.LongRead, c.missing = true, time.Minute, []MissingStore{{ID: 2}}
-	clean := choice.Choice{DryRun: choice.DryRun{Forecast: repair.Forecast{All: time.Hour}}}
-	tooLong, refused, forced := clean, clean, clean
-	tooLong.Err = repair.ErrTooLong
-	refused.Refusals = []problem.Record{{Name: "certain-loss"}}
-	forced.Accepts = []problem.Record{{Name: "job-at-t"}}
-	all := []choice.Choice{clean, tooLong, refused, forced}
-	for i, advised := range all {
-		c.recovery = &recoverRehearsal{Choice: advised}
-		for j, other := range all {
-			if line := c.commandOf(other); line.HasFlag("quick") != (i == 0 && j == 0) {
-				t.Errorf("choice %d beside the advised %d: %s", j, i, line)
-			}
 		}
 	}
 }

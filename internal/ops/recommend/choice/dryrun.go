@@ -30,6 +30,8 @@ type DryRun struct {
 	MissingStores []uint64
 	// Forecast says how long the command would read, with and without --quick.
 	Forecast repair.Forecast
+	// MetDamage: a dry run with --quick has met damage, and so has begun to read all data.
+	MetDamage bool
 	// Err is nil if the command would work.
 	Err error
 }
