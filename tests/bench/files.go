@@ -7,10 +7,17 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"golang.org/x/sys/unix"
 )
 
 // clone copies a store; SSTs, blob files and raft logs, which nobody changes, are hard links.
 func clone(src, dst string) error {
+	return cloneWith(os.Link, src, dst, ".sst", ".blob", ".raftlog")
+}
+
+// cloneWith replaces dst by a copy of src. It calls link for the files with one of the extensions.
+func cloneWith(link func(from, to string) error, src, dst string, extensions ...string) error {
 	if err := os.RemoveAll(dst); err != nil {
 		return err
 	}
@@ -22,11 +29,29 @@ func clone(src, dst string) error {
 		if d.IsDir() {
 			return os.MkdirAll(to, 0o755)
 		}
-		if slices.Contains([]string{".sst", ".blob", ".raftlog"}, filepath.Ext(p)) {
-			return os.Link(p, to)
+		if slices.Contains(extensions, filepath.Ext(p)) {
+			return link(p, to)
 		}
 		return copyFile(p, to)
 	})
+}
+
+// shareBlocks makes a second file that takes no space. On XFS and Btrfs, it has a page cache of its
+// own, like a replica on another host. Elsewhere it is a hard link.
+func shareBlocks(from, to string) error {
+	in, err := os.Open(from)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	out, err := os.Create(to)
+	if err != nil {
+		return err
+	}
+	if unix.IoctlFileClone(int(out.Fd()), int(in.Fd())) != nil {
+		return errors.Join(out.Close(), os.Remove(to), os.Link(from, to))
+	}
+	return out.Close()
 }
 
 // copyFile needs no memory: the peak that a child reports is at least that of the process that

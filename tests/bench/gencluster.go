@@ -27,6 +27,7 @@ import (
 // The cluster has the proportions of one that go-ycsb has loaded into real TiKV: long values of
 // random letters, a fifth of them in the files of raft-engine, and then a few updates.
 const (
+	replicas       = 3
 	clusterRegions = 814
 	regionRows     = 95 // at scale 1
 	rowBytes       = 2700

@@ -132,20 +132,26 @@ func makeOldRows(titanDir string, l layout, part int) (rows many.OldRows, err er
 	rng := rand.New(rand.NewPCG(uint64(part), 0))
 	for i := range n {
 		at := longAgo + mvcc.TS(rng.Int64N(time.Hour.Milliseconds()))<<18
-		for _, w := range commitRow(l.row(region, part%partsOfRegion*n+i), at, value()) {
-			r := many.Record{Key: w.Put.Key, Value: w.Put.Value}
-			if w.Put.Cf == scan.CFWrite {
-				rows.Writes = append(rows.Writes, r)
-			} else {
-				rows.Values = append(rows.Values, r)
-			}
-		}
+		rows = withRecords(rows, commitRow(l.row(region, part%partsOfRegion*n+i), at, value()))
 	}
 	if size >= blobBytes {
 		rows.InBlobs = true
 		err = moveToBlobFile(titanDir, uint64(10+part), rows.Values)
 	}
 	return rows, err
+}
+
+// withRecords appends the records of a committed version to rows.
+func withRecords(rows many.OldRows, version writes) many.OldRows {
+	for _, w := range version {
+		r := many.Record{Key: w.Put.Key, Value: w.Put.Value}
+		if w.Put.Cf == scan.CFWrite {
+			rows.Writes = append(rows.Writes, r)
+		} else {
+			rows.Values = append(rows.Values, r)
+		}
+	}
+	return rows
 }
 
 // moveToBlobFile writes the values to a new blob file, and replaces each by its blob index. See

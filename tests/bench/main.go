@@ -13,7 +13,7 @@
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
 // For recover --quick, see runner.quick. For costs that must grow like the work, see costCases. For
 // a lost site at a real size, see runner.site. For reset with its default flags, see
-// runner.release.
+// runner.release. For entire outages, from check to the start by resume, see runner.pasted.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
@@ -24,10 +24,11 @@
 //	BENCH_SHAPES names, comma separated (default all but recent-x10, cluster-x10, many-files, large
 //	             and site)
 //	BENCH_SITE   the sizes of site, in percent of 10 GB a store (default 20,100)
+//	BENCH_OLD    the sizes of pasted, in MB of old rows in a store (default 2000,20000)
+//	BENCH_OUTAGE the outages of pasted, comma separated (default lost2,lost3,restore,rewind)
 //
-// Of many-files only inspect is measured, of three-stores only our side, of tables only
-// dump --format sql: against mariadb-dump of the same rows. rounds-x10 shows how reset and recover
-// use the cores.
+// Of many-files only inspect is measured, of tables only dump --format sql: against mariadb-dump
+// of the same rows. rounds-x10 shows how reset and recover use the cores.
 package main
 
 import (
@@ -55,6 +56,7 @@ func main() {
 	var f struct {
 		ts, ours, profile       string
 		verify, trace, generate string
+		host                    string
 		open                    bool
 		grow, size              int
 	}
@@ -70,6 +72,8 @@ func main() {
 		"table that is older than -ts")
 	flag.StringVar(&f.generate, "generate", "", "write the stores of site, or of this `case` "+
 		"of costs or release, to the directory that follows")
+	flag.StringVar(&f.host, "host", "", "run a shell as this `host` of the shape pasted, and "+
+		"append its costs to the file that follows")
 	flag.IntVar(&f.size, "size", 0, "for -generate")
 	flag.StringVar(&f.ts, "ts", "", "T")
 	flag.Parse()
@@ -78,6 +82,8 @@ func main() {
 	switch {
 	case f.generate != "":
 		err = writeOutage(f.generate, f.size, flag.Arg(0))
+	case f.host != "":
+		err = serveLogin(f.host, flag.Arg(0))
 	case f.verify != "":
 		err = verifyFloor(f.verify, f.open, runtime.GOMAXPROCS(0))
 	case f.ours == "":
@@ -113,6 +119,12 @@ func bench() error {
 	if err != nil || runs < 1 {
 		return fmt.Errorf("BENCH_RUNS is %q", os.Getenv("BENCH_RUNS"))
 	}
+	want := strings.Split(os.Getenv("BENCH_SHAPES"), ",")
+	if want[0] == "" || slices.Contains(want, pasted.name) {
+		if err := enterOwnNetwork(); err != nil {
+			return err
+		}
+	}
 	b := &runner{dir: env("BENCH_DIR", filepath.Join(".cache", "bench")), runs: runs,
 		only: os.Getenv("BENCH_ONLY")}
 	if b.dir, err = filepath.Abs(b.dir); err != nil {
@@ -123,12 +135,11 @@ func bench() error {
 	}
 	fmt.Printf("%d cores, scale %g; median of %d; seconds of wall clock (of processor), the "+
 		"whole process; rss is the peak\n\n", runtime.NumCPU(), scale, runs)
-	want := strings.Split(os.Getenv("BENCH_SHAPES"), ",")
 	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name, site.name}
 	var failed error
 	// quick comes last: it runs in this process, whose peak of memory all later children report.
-	for _, s := range append(slices.Clone(shapes), release, threeStores, tables, cluster, tenfold,
-		grown, largeCluster, linked, large, costs, busy, site, quick) {
+	for _, s := range append(slices.Clone(shapes), release, tables, cluster, tenfold,
+		grown, largeCluster, linked, large, costs, busy, site, pasted, quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -145,8 +156,6 @@ func bench() error {
 			run = b.dump
 		case release.name:
 			run = b.release
-		case threeStores.name:
-			run = b.stores
 		case cluster.name, largeCluster.name:
 			run = b.cluster
 		case quick.name:
@@ -157,6 +166,8 @@ func bench() error {
 			run = b.busy
 		case site.name:
 			run = b.site
+		case pasted.name:
+			run = b.pasted
 		}
 		if err := run(s.scaled(scale), scale); err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", s.name, err))
@@ -339,8 +350,7 @@ var roundLine = regexp.MustCompile(`round \d+ max_commit_ts (\d+)`)
 
 // generate makes the store unless it is there, and returns the highest commit_ts of each round of
 // versions.
-func (b *runner) generate(s shape, scale float64, more ...string) (dir string, rounds []string,
-	err error) {
+func (b *runner) generate(s shape, scale float64) (dir string, rounds []string, err error) {
 	dir = filepath.Join(b.dir, fmt.Sprintf("%s-%g", s.name, scale))
 	notes := dir + ".rounds"
 	text, err := os.ReadFile(notes)
@@ -348,7 +358,7 @@ func (b *runner) generate(s shape, scale float64, more ...string) (dir string, r
 		if err := os.RemoveAll(dir); err != nil {
 			return "", nil, err
 		}
-		u, err := run(b.gendb, slices.Concat([]string{dir}, s.args(), more)...)
+		u, err := run(b.gendb, append([]string{dir}, s.args()...)...)
 		if err != nil {
 			return "", nil, err
 		}
@@ -363,9 +373,9 @@ func (b *runner) generate(s shape, scale float64, more ...string) (dir string, r
 	return dir, rounds, nil
 }
 
-// generateInChild returns the directory with the stores of site, busy, or a case of costs or
-// release. Another process writes them if they are not there: the peak of memory of this one would
-// count for all later children.
+// generateInChild returns the directory with the stores of site, pasted, busy, or a case of
+// costs or release. Another process writes them if they are not there: the peak of memory of this
+// one would count for all later children.
 func (b *runner) generateInChild(name string, size int) (string, error) {
 	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%d", name, size))
 	if _, err := os.Stat(dir); err == nil {
@@ -388,6 +398,9 @@ func writeOutage(name string, size int, dir string) error {
 	load := filepath.Join(filepath.Dir(dir), "bin", "load")
 	if name == site.name {
 		return writeSite(load, size, dir)
+	}
+	if name == pasted.name {
+		return writePasted(load, size, dir)
 	}
 	if name == busy.name {
 		return busyStore(size).write(load, dir)

@@ -88,9 +88,6 @@ var large = shape{name: "large", what: "regions, each with a small table"}
 var tables = like("tables", "rows of TiDB, two versions of each",
 	func(s *shape) { s.versions, s.text = 2, true })
 
-// threeStores is the store recent as three replicas, each in a directory of its own.
-var threeStores = like("three-stores", "one reset of three replicas", withRecent)
-
 // cluster and largeCluster have three stores with many regions, see history.
 var cluster, largeCluster = shape{name: "cluster"}, shape{name: "cluster-x10"}
 

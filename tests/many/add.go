@@ -9,7 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -42,6 +44,9 @@ type OldRows struct {
 	Writes, Values []Record
 	// InBlobs means that Values are blob indexes of Titan.
 	InBlobs bool
+	// Ingested means that the SSTs have come with a snapshot or an import. They do not tell when
+	// they were written.
+	Ingested bool
 }
 
 // AddOldSSTs adds SSTs with ZSTD to the lowest level, where no other SST may have their keys. It
@@ -62,16 +67,25 @@ func AddOldSSTs(fs fsys.FS, dir string, created time.Time, parts int,
 	first := g.next
 	g.next += 2 * uint64(parts)
 	err = fsys.InOrder(runtime.GOMAXPROCS(0), parts, func(part int, then fsys.Then) error {
+		r, err := rows(part)
 		add := func(number uint64, cf string, kind ikey.Kind, records []Record) error {
 			if len(records) == 0 {
 				return nil
 			}
-			meta, err := g.writeTable(number, cf, ikey.Key{Kind: kind}, records)
+			o := g.options(number, cf)
+			if cf == scan.CFWrite {
+				o.Filter, o.PrefixExtractor = true, "FixedSuffixSliceTransform"
+			} else if !r.InBlobs {
+				o.Collectors = []sst.Collector{mvcc.NewRangeCollector(mvcc.RangeOptions{})}
+			}
+			if r.Ingested {
+				o.External, o.CreationTime, o.FileCreationTime = true, 0, 0
+			}
+			meta, err := g.writeTable(o, ikey.Key{Kind: kind}, records)
 			added := rocks.Added{CF: cf, Level: manifest.NumLevels - 1, Meta: meta}
 			then.Do(func() { g.change.Add = append(g.change.Add, added) })
 			return err
 		}
-		r, err := rows(part)
 		number, valueKind := first+2*uint64(part), ikey.KindPut
 		if r.InBlobs {
 			valueKind = ikey.KindBlobIndex

@@ -181,27 +181,32 @@ func newGrower(db *rocks.DB) (*grower, error) {
 
 // table writes records, which must be sorted, to a new table.
 func (g *grower) table(cf string, level int, seq uint64, records []Record) error {
-	meta, err := g.writeTable(g.next, cf, ikey.Key{Seq: seq, Kind: ikey.KindPut}, records)
+	meta, err := g.writeTable(g.options(g.next, cf), ikey.Key{Seq: seq, Kind: ikey.KindPut}, records)
 	g.change.Add = append(g.change.Add, rocks.Added{CF: cf, Level: level, Meta: meta})
 	g.change.LastSeq = max(g.change.LastSeq, seq)
 	g.next++
 	return err
 }
 
-// writeTable writes the file of a table. All records get the sequence and the kind of like. Several
-// goroutines may call it.
-func (g *grower) writeTable(number uint64, cf string, like ikey.Key,
-	records []Record) (*manifest.FileMeta, error) {
-	f, err := g.db.FS.Create(g.db.TablePath(number), fsys.DiskWriteCategory)
-	if err != nil {
-		return nil, err
-	}
+// options returns those of a new table.
+func (g *grower) options(number uint64, cf string) sst.WriterOptions {
 	o := sst.WriterOptions{CFID: g.db.CF(cf).Meta.ID, CFName: cf, FileNumber: number,
 		Compression: g.compression, CreationTime: g.ancestor,
 		FileCreationTime: uint64(g.created.Unix())}
 	if cf == scan.CFWrite {
 		o.Collectors = []sst.Collector{mvcc.NewMVCCCollector(mvcc.MVCCOptions{}),
 			mvcc.NewRangeCollector(mvcc.RangeOptions{})}
+	}
+	return o
+}
+
+// writeTable writes the file of a table. All records get the sequence and the kind of like. Several
+// goroutines may call it.
+func (g *grower) writeTable(o sst.WriterOptions, like ikey.Key,
+	records []Record) (*manifest.FileMeta, error) {
+	f, err := g.db.FS.Create(g.db.TablePath(o.FileNumber), fsys.DiskWriteCategory)
+	if err != nil {
+		return nil, err
 	}
 	w := sst.NewWriter(f, o)
 	for _, r := range records {
@@ -214,7 +219,7 @@ func (g *grower) writeTable(number uint64, cf string, like ikey.Key,
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	return rocks.MetaOf(number, m, nil, g.created), nil
+	return rocks.MetaOf(o.FileNumber, m, nil, g.created), nil
 }
 
 // log writes a record to a new write-ahead log, because the tables are older than the logs.
