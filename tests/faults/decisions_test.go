@@ -41,6 +41,11 @@ var decisions = []decision{
 		func(_ *testing.T, o *operator, v culprit, _ *refusal) { o.failed = []uint64{v.id} }},
 	{`/newest-raftlog/missing`, "--raft-lost",
 		func(_ *testing.T, o *operator, _ culprit, _ *refusal) { o.raftLost = true }},
+	// Only the faulty store knows that its entry is committed.
+	{`v857-power3/as-written/store0/unapplied-entry/wrong-value`, "--force=rows-deleted",
+		func(_ *testing.T, o *operator, _ culprit, _ *refusal) {
+			o.forced = []string{"rows-deleted"}
+		}},
 	{`/unapplied-entry/wrong-(value|epoch)`, "--winner", chooseOther},
 }
 

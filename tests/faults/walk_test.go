@@ -2,6 +2,7 @@ package faults
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -19,11 +20,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/mends"
@@ -56,6 +59,7 @@ type cluster struct {
 	pdDirs []string
 	ids    map[string]uint64 // of the stores, by directory
 	truth  *truth
+	logged map[slot]bool // the records that an entry of a raft log puts
 }
 
 func newCluster(t testing.TB, fixture, flush string) *cluster {
@@ -69,9 +73,19 @@ func newCluster(t testing.TB, fixture, flush string) *cluster {
 	}
 	w, err := start(fixtures.Disk(c.mem), c.dirs)
 	must(t, err)
-	c.ids = map[string]uint64{}
+	c.ids, c.logged = map[string]uint64{}, map[slot]bool{}
 	for i, n := range w.nodes {
 		c.ids[c.dirs[i]] = n.id
+		for _, l := range n.logs {
+			for _, e := range l.entries {
+				cmd, _ := raftstate.Decode(e)
+				for _, q := range cmd.Requests {
+					if q.Op == raftstate.OpPut {
+						c.logged[slot{cmp.Or(q.CF, scan.CFDefault), string(q.Key)}] = true
+					}
+				}
+			}
+		}
 	}
 	c.truth, err = w.truth()
 	must(t, err)
@@ -83,12 +97,15 @@ func newCluster(t testing.TB, fixture, flush string) *cluster {
 
 func (c *cluster) copy(t testing.TB) *vfs.MemFS { return clone(t, c.mem) }
 
-// operator has the arguments of "recover --yes --pd". There is no --force.
+// operator has the arguments of "recover --yes --pd".
 type operator struct {
 	dirs     []string
 	failed   []uint64
 	winners  map[uint64]uint64
 	raftLost bool
+	forced   []string
+	// disputed is the record that a fault has changed, if any.
+	disputed *slot
 }
 
 func (c *cluster) recover(mem *vfs.MemFS, o operator) (*repair.ClusterResult, error) {
@@ -96,7 +113,7 @@ func (c *cluster) recover(mem *vfs.MemFS, o operator) (*repair.ClusterResult, er
 	return repair.Cluster(context.Background(),
 		repairs.Local(fs, o.dirs, scan.Options{TempDir: "/tmp"}), repair.ClusterOptions{
 			Command: "recover", RaftLost: o.raftLost, Plan: plan.Options{PlanID: "recover-1",
-				Tool: "test", FailedStores: o.failed, Winners: o.winners,
+				Tool: "test", FailedStores: o.failed, Winners: o.winners, Forced: o.forced,
 				GCNeverRan: c.pd == nil}, // without a safe point, old versions need not agree
 			PD: c.pd, PDDirs: repairs.Local(fs, c.pdDirs, scan.Options{}),
 			Threads: 1, Memory: 512 << 20, Now: time.Now(), Version: "test"})
@@ -121,10 +138,27 @@ func (c *cluster) repairs(mem *vfs.MemFS, o operator) error {
 		return fmt.Errorf("recover ends well, but %w", err)
 	}
 	// A store that is given up may have had writes that no other store has.
-	if l := res.Losses; l != nil && !l.Complete() && o.failed == nil {
+	if l := res.Losses; l != nil && !l.Complete() && o.failed == nil && !c.mayDoubt(o, l) {
 		return fmt.Errorf("recover names a loss: %+v", l.Tables)
 	}
 	return nil
+}
+
+// mayDoubt tells whether the losses are only a doubt about the disputed record, which nothing in
+// the files can remove: no raft log has its entry, or the operator had to decide.
+func (c *cluster) mayDoubt(o operator, l *plan.Losses) bool {
+	if o.disputed == nil || len(l.Tables) != 1 {
+		return false
+	}
+	named := l.Tables[0].MissingWrites
+	hasRow := func(r plan.LossRange) bool {
+		return r.Fate == named.Fate && strings.HasPrefix(o.disputed.key, string(r.Start))
+	}
+	if named.Fate != plan.FatePossible || named.Rows != 1 || !slices.ContainsFunc(l.Ranges, hasRow) {
+		return false
+	}
+	return o.winners != nil || o.forced != nil ||
+		named.Cause == replicastate.LossUnconfirmed && !c.logged[*o.disputed]
 }
 
 // foreignSST makes the MANIFEST expect another unique id, as if an SST came from another store.
@@ -190,6 +224,8 @@ func walk(t *testing.T, c *cluster, dir string, f fault) {
 	name.Write([]byte(t.Name()))
 	v := victim{store: store{t, c.copy(t), dir},
 		Rand: rand.New(rand.NewPCG(name.Sum64(), *places))}
+	o := operator{dirs: c.dirs}
+	v.edited = func(e change) { o.disputed = &slot{e.cf, string(e.key[1:])} }
 	if !f.do(v) {
 		t.Skip("the store has nothing of this kind")
 	}
@@ -197,7 +233,6 @@ func walk(t *testing.T, c *cluster, dir string, f fault) {
 	if *mendFirst != "" && c.mends(t, v) {
 		return
 	}
-	o := operator{dirs: c.dirs}
 	err := c.repairs(v.mem, o)
 	if r := (*refusal)(nil); errors.As(err, &r) && o.decides(t, culprit{dir, c.ids[dir]}, r) {
 		err = c.repairs(v.mem, o)
