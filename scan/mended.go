@@ -81,7 +81,7 @@ func (m *Mended) addMend(s *Store, tx *journal.Tx) error {
 			Replaced bool `json:"replaced"`
 		} `json:"regions"`
 	}
-	switch err := tx.Result(&result); {
+	switch err := tx.ResultWithLists(&result); {
 	case errors.Is(err, errs.ErrCorrupt):
 		result.Kept = true // the result is unreadable: assume that replicas have gaps
 	case err != nil && tx.J.State == journal.Unreadable && errs.Unreadable(err):
@@ -136,26 +136,28 @@ func (m *Mended) addMend(s *Store, tx *journal.Tx) error {
 // other replicas are made from it. They lack the same records, so it is no longer worse than they
 // are.
 func (m *Mended) addPlan(s *Store, tx *journal.Tx) error {
+	type action struct {
+		RegionID uint64 `json:"region_id"`
+	}
 	var p struct {
+		Actions []action `json:"preview_regions"`
 		Cluster struct {
 			Stores []struct {
-				StoreID uint64 `json:"store_id"`
-				Actions []struct {
-					RegionID uint64 `json:"region_id"`
-				} `json:"actions"`
+				StoreID uint64   `json:"store_id"`
+				Actions []action `json:"actions"`
 			} `json:"stores"`
-		} `json:"cluster_plan"`
+		} `json:"cluster_plan"` // older releases have the actions here
 	}
-	if err := tx.Plan(&p); err != nil && !errs.Unreadable(err) {
+	if err := tx.PlanWithLists(&p); err != nil && !errs.Unreadable(err) {
 		return err
 	}
 	for _, on := range p.Cluster.Stores {
-		if on.StoreID != s.Ident.StoreID {
-			continue
+		if on.StoreID == s.Ident.StoreID {
+			p.Actions = append(p.Actions, on.Actions...)
 		}
-		for _, a := range on.Actions {
-			delete(m.Gaps, a.RegionID)
-		}
+	}
+	for _, a := range p.Actions {
+		delete(m.Gaps, a.RegionID)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func rewindOf(tx *journal.Tx) (Rewind, bool, error) {
 	if tx.J.State != journal.Done && tx.J.State != journal.Published {
 		return Rewind{}, false, nil
 	}
-	err := tx.Short().Plan(&record)
+	err := tx.Plan(&record)
 	if errs.Unreadable(err) {
 		return Rewind{}, false, nil
 	}

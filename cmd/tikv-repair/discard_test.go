@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -204,7 +205,8 @@ func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 	fs := memfs.New(disk)
 	file := must(journal.List(fs, "/store0"))[0].Backup() + "/plan.json"
 	rows := regexp.MustCompile(`"(apply_log|join_rows|commit_locks|transaction|what|details)":`)
-	if found := rows.Find(must(fsys.ReadFile(fs, file, fsys.LargeFile))); found != nil {
+	texts := decodings(must(fsys.ReadFile(fs, file, fsys.LargeFile)))
+	if found := rows.Find(bytes.Join(texts, nil)); found != nil {
 		t.Errorf("the record has %s", found)
 	}
 	other := repairedDisk(t, "multi5-lost3")

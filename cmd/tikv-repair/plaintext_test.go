@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -73,7 +74,8 @@ var (
 	base64Run = regexp.MustCompile(`[0-9a-zA-Z+/]{12,}`)
 )
 
-// decodings returns a text, and what its parts mean as hex or base64, from each offset.
+// decodings returns a text, and what its parts mean as hex or base64, from each offset. It also
+// looks into a packed plan.
 func decodings(text []byte) [][]byte {
 	all := [][]byte{text}
 	for _, run := range hexRun.FindAll(text, -1) {
@@ -86,6 +88,10 @@ func decodings(text []byte) [][]byte {
 		for skip := range 4 {
 			b, _ := base64.RawStdEncoding.AppendDecode(nil, run[skip:])
 			all = append(all, b)
+		}
+		b, _ := base64.RawStdEncoding.AppendDecode(nil, run)
+		if packed, err := plan.DecodePlan(b); err == nil {
+			all = append(all, decodings(must(packed.Encode()))...)
 		}
 	}
 	return all

@@ -33,7 +33,7 @@ func (t *Tx) FinishKeepingMark(result any) error {
 // unfinished.
 func (t *Tx) FinishFenced(result any) error {
 	path := t.fs.PathJoin(t.backup, "result.json")
-	if err := writeWithShort(t.fs, path, result, writeResult); err != nil {
+	if err := writeResult(t.fs, path, result); err != nil {
 		return err
 	}
 	t.J.State, t.J.Rejected = Done, ""

@@ -17,7 +17,6 @@ package journal
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -171,8 +170,8 @@ func writeJSON(fs fsys.FS, path string, v any, like string) error {
 	return fsys.ReplaceFile(fs, path, ".tmp", text.Bytes(), like)
 }
 
-// Streamed writes encoded JSON without a newline. If the plan passed to Begin is a Streamed, it
-// need not fit into memory.
+// Streamed writes a JSON file. If a plan or a result is a Streamed, it need not fit into memory,
+// and can have a header: see package jsonlines.
 type Streamed func(io.Writer) error
 
 // writeLine is writeJSON without indentation, for a private file: a plan can hold rows.
@@ -184,7 +183,7 @@ func writeLine(fs fsys.FS, path string, v any) error {
 	w := bufio.NewWriterSize(f, 1<<20)
 	switch v := v.(type) {
 	case Streamed:
-		err = cmp.Or(v(w), w.WriteByte('\n'))
+		err = v(w)
 	default:
 		err = json.NewEncoder(w).Encode(v)
 	}
@@ -197,34 +196,12 @@ func writeLine(fs fsys.FS, path string, v any) error {
 	return fsys.RenameSync(fs, path+".tmp", path)
 }
 
-// writeResult is writeJSON for a private file: a result can quote values.
-func writeResult(fs fsys.FS, path string, v any) error { return writeJSON(fs, path, v, private) }
-
-// MaxPlanFile is the size of the largest plan file, in bytes: about seven million regions without a
-// quorum. The tool neither reads nor writes a larger one.
-const MaxPlanFile = 16 << 30
-
-// readJSON decodes a file of at most limit bytes.
-func readJSON(fs fsys.FS, path string, limit int64, v any) error {
-	f, _, err := fsys.OpenAtMost(fs, path, limit)
-	if err != nil {
-		return err
+// writeResult writes a private file: a result can quote values.
+func writeResult(fs fsys.FS, path string, v any) error {
+	if _, isStreamed := v.(Streamed); isStreamed {
+		return writeLine(fs, path, v)
 	}
-	defer f.Close()
-	b, err := readMembers(f, v)
-	if err != nil {
-		return errs.IO("read", path, err)
-	}
-	return decodeJSON(path, b, v)
-}
-
-func decodeJSON(path string, b []byte, v any) error {
-	if err := json.Unmarshal(b, v); err != nil {
-		return &errs.Error{Class: errs.ErrCorrupt, Op: "read", Path: path, Err: err,
-			Advice: hint.Words("restore this file of tikv-repair from a copy, or move the " +
-				"saved files back by hand")}
-	}
-	return nil
+	return writeJSON(fs, path, v, private)
 }
 
 // rel returns the form that a path has in the journal. A path below the data directory becomes

@@ -35,13 +35,8 @@ func (t *Tx) Reduce(plan, result any, keep ...func() error) error {
 		err := runInOrder(t.saveJournal, t.removeBeside,
 			func() error { return t.empty(t.backup, "journal.json", "plan.json", "result.json") },
 			func() error { return mkdirDurable(t.fs, t.dir, record) },
-			func() error {
-				return writeWithShort(t.fs, t.fs.PathJoin(record, "plan.json"), plan, writeLine)
-			},
-			func() error {
-				return writeWithShort(t.fs, t.fs.PathJoin(record, "result.json"), result,
-					writeResult)
-			})
+			func() error { return writeLine(t.fs, t.fs.PathJoin(record, "plan.json"), plan) },
+			func() error { return writeResult(t.fs, t.fs.PathJoin(record, "result.json"), result) })
 		if err != nil {
 			return err
 		}

@@ -33,8 +33,6 @@ type Tx struct {
 	dir    string     // data directory
 	backup string     // backup directory of this plan, or its record
 	J      Journal
-
-	prefersShort bool // set by Short
 }
 
 // Backup returns the directory with the journal, the plan and the result: the backup or the record.
@@ -119,8 +117,7 @@ func begin(fs fsys.FS, dataDir, planID, command string, plan any, dirs []string,
 	if err := mkdirDurable(fs, t.dir, t.backup); err != nil {
 		return nil, err
 	}
-	// On one line: a plan can have very many regions.
-	if err := writeWithShort(fs, fs.PathJoin(t.backup, "plan.json"), plan, writeLine); err != nil {
+	if err := writeLine(fs, fs.PathJoin(t.backup, "plan.json"), plan); err != nil {
 		return nil, err
 	}
 	return t, t.reserveSpace()
@@ -170,12 +167,6 @@ func Open(fs fsys.FS, dataDir, planID string) (*Tx, error) {
 	t.J.upgradePaths()
 	return t, t.J.check(file)
 }
-
-// Plan decodes plan.json of the backup.
-func (t *Tx) Plan(v any) error { return t.readRecorded("plan.json", v) }
-
-// Result decodes result.json of the backup. Without that file the error is os.ErrNotExist.
-func (t *Tx) Result(v any) error { return t.readRecorded("result.json", v) }
 
 // Restart deletes the files of an interrupted staging, so that staging can begin anew. The state
 // must be begun.

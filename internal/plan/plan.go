@@ -20,7 +20,7 @@ import (
 )
 
 // PlanFormat is the version of a plan file. DecodePlan also reads older versions.
-const PlanFormat = 2
+const PlanFormat = 3
 
 // Plan lists the changes to all stores, and their reasons. It is a pure function of the reports and
 // the options: the same input gives the same bytes.
@@ -53,21 +53,10 @@ type Plan struct {
 
 	// Recalls are the lost records that damaged stores get back before their actions run.
 	Recalls []report.Recall `json:"recalls,omitempty"`
-	Stores  []StorePlan     `json:"stores"`
-	// Regions has every region that the plan changes, by start key.
-	Regions   []RegionPlan     `json:"regions"`
-	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
-	Questions []report.Request `json:"questions,omitempty"` // by id
-	// Optional are questions that may stay unanswered. The plan is then final, but assumes the
-	// worst, and may delete replicas that are intact.
-	Optional []report.Request `json:"optional_questions,omitempty"`
 	// Unchecked lists the checks whose missing answers can still change an action or the loss
 	// statement. It is for the readers of the file. Plans of older versions lack it.
 	Unchecked []Check `json:"unchecked,omitempty"`
 	Summary   Totals  `json:"summary"`
-	// Losses is the loss statement from the reports alone. The guard may later find more lost rows
-	// (Deleted), which gives a second statement (Guarded). The method Loss returns the current one.
-	Losses *Losses `json:"losses,omitempty"`
 	// LossSummary sums up Losses, Price, Consistency and the accepted Problems for the operator. It
 	// is nil in plans of older releases.
 	LossSummary *loss.Summary `json:"loss_summary,omitempty"`
@@ -98,7 +87,6 @@ type Plan struct {
 	SchemaChanges []report.SchemaChange `json:"schema_changes_reverted,omitempty"`
 	// Counters names TiDB's id counters that may be below ids in the repaired data; nil: none.
 	Counters *restart.Counters `json:"counters,omitempty"`
-	Problems []problem.Record  `json:"problems"` // sorted; accepted ones included
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
 	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.
@@ -112,12 +100,32 @@ type Plan struct {
 	PD          *pdstate.ClusterState `json:"pd,omitempty"`
 	AfterRepair *restart.AfterRepair  `json:"after_repair,omitempty"`
 
-	// RowsIn is set only in a copy that lacks the rows. It is the hash of the plan that has them.
-	// Older releases refuse a plan with this field.
-	RowsIn string `json:"rows_in_plan,omitempty"`
+	// Outdated is why this version cannot change a store by a plan of an older format. It is "" if
+	// the plan can be applied.
+	Outdated string `json:"outdated,omitempty"`
+	// RowsIn is set only in a copy that lacks the rows, and ExcerptOf only in a Part or a Header.
+	// Each is the hash of the entire plan.
+	RowsIn    string `json:"rows_in_plan,omitempty"`
+	ExcerptOf string `json:"excerpt_of,omitempty"`
 
-	// Hash is the SHA-256, hex, of the plan's JSON with this field empty.
+	// Hash is the SHA-256, hex, of the plan's JSON with this field empty. A decoded copy or excerpt
+	// has that of the entire plan, to which results refer.
+	//
+	// It ends the header of the file. writeLines must name each member that follows.
 	Hash string `json:"hash"`
+
+	Stores []StorePlan `json:"stores"`
+	// Regions has every region that the plan changes, by start key.
+	Regions   []RegionPlan     `json:"regions"`
+	Txns      []txn.TxnVerdict `json:"transactions"`        // with ToTS: by start_ts, primary
+	Questions []report.Request `json:"questions,omitempty"` // by id
+	// Optional are questions that may stay unanswered. The plan is then final, but assumes the
+	// worst, and may delete replicas that are intact.
+	Optional []report.Request `json:"optional_questions,omitempty"`
+	// Losses is the loss statement from the reports alone. The guard may later find more lost rows
+	// (Deleted), which gives a second statement (Guarded). The method Loss returns the current one.
+	Losses   *Losses          `json:"losses,omitempty"`
+	Problems []problem.Record `json:"problems"` // sorted; accepted ones included
 
 	// Deleted are the rows that the result lacks, as far as the opened stores have shown it.
 	Deleted []*problem.RowsDeleted `json:"-"`
@@ -125,10 +133,11 @@ type Plan struct {
 	Guarded *Losses `json:"-"`
 	// GuardedConsistency is the same for Consistency.
 	GuardedConsistency *report.Consistency `json:"-"`
-	// Outdated is why this version cannot change a store by a plan of an older format. It is "" if
-	// the plan can be applied.
-	Outdated string `json:"-"`
-	source   []byte // the loaded file, if this version would encode the fields differently
+
+	// source is the loaded file, perhaps packed: another release may encode the fields differently.
+	source []byte
+	// isOutline is set by DecodeOutline if source has more actions and regions than the fields.
+	isOutline bool
 }
 
 // StorePlan lists the changes to one store. Actions has one action for each region that changes, in

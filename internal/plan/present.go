@@ -1,167 +1,20 @@
 package plan
 
 import (
-	"bytes"
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// This file writes and reads the plan file, and has small queries on a plan. The file ends with a
-// hash of its own content, so DecodePlan notices every edit.
+// This file has small queries on a plan.
 
 // Fault adds a planner fault to the plan, so that apply refuses the plan.
 func (p *Plan) Fault(f *problem.PlanFault) {
 	p.Problems = append(problem.Describe([]problem.Problem{f}), p.Problems...)
 	p.Seal()
-}
-
-// Seal computes Hash. Call it after each change of the plan.
-func (p *Plan) Seal() {
-	p.Hash, p.source = p.computeHash(), nil
-}
-
-// computeHash returns the hash of the JSON that this version makes of the fields.
-func (p *Plan) computeHash() string {
-	unsealed := *p
-	unsealed.Hash = ""
-	h := sha256.New()
-	if err := unsealed.marshal(h); err != nil {
-		panic(err) // every field is plain data
-	}
-	return hex.EncodeToString(h.Sum(nil))
-}
-
-func hashOf(pieces ...[]byte) string {
-	h := sha256.New()
-	for _, b := range pieces {
-		h.Write(b)
-	}
-	return hex.EncodeToString(h.Sum(nil))
-}
-
-// Encode returns the content of the plan file: one line of JSON. A loaded plan keeps its bytes
-// until Seal, because results and backups refer to it by its hash.
-func (p *Plan) Encode() ([]byte, error) {
-	var b bytes.Buffer
-	err := p.Write(&b)
-	return b.Bytes(), err
-}
-
-// Write writes the result of Encode, in many small pieces.
-func (p *Plan) Write(w io.Writer) error {
-	if err := p.WriteValue(w); err != nil {
-		return err
-	}
-	return writeAll(w, []byte("\n"))
-}
-
-// WriteValue is Write without the newline, for a plan inside of other JSON.
-func (p *Plan) WriteValue(w io.Writer) error {
-	if p.source != nil {
-		return writeAll(w, p.source)
-	}
-	return p.marshal(w)
-}
-
-// NewerError is the error for a plan that this version does not understand completely.
-type NewerError struct {
-	Tool   string // the version that made the plan
-	Reason string
-}
-
-func (e *NewerError) Error() string { return e.Reason }
-
-// DecodePlan parses a plan file of any format up to PlanFormat. It returns an error if the file was
-// changed after tikv-repair wrote it, or if it has a field that this version does not know.
-func DecodePlan(b []byte) (*Plan, error) {
-	var head struct {
-		Format int    `json:"format"`
-		PlanID string `json:"plan_id"`
-		Tool   string `json:"tool"`
-		Hash   string `json:"hash"`
-
-		ClusterID json.Number `json:"cluster_id"`
-	}
-	b = bytes.TrimSpace(b)
-	if err := json.Unmarshal(b, &head); err != nil {
-		return nil, fmt.Errorf("not a plan: %w", err)
-	}
-	if head.Format < 1 || head.PlanID == "" {
-		return nil, errors.New("not a plan: it has no format or no plan id")
-	}
-	// The id names a directory in each store, and the plan may come from another host.
-	if strings.Contains(head.PlanID, "/") || strings.HasPrefix(head.PlanID, ".") {
-		return nil, fmt.Errorf("not a plan: its id %q is a path", head.PlanID)
-	}
-	if head.Format > PlanFormat {
-		return nil, &NewerError{Tool: head.Tool, Reason: fmt.Sprintf(
-			"plan %s has format %d, and this version reads formats up to %d", head.PlanID,
-			head.Format, PlanFormat)}
-	}
-	if !matchesHash(b, head.Hash) {
-		b = undoFormatting(b)
-	}
-	if !matchesHash(b, head.Hash) {
-		if mayBeRounded(head.ClusterID) {
-			return nil, fmt.Errorf("plan %s was changed after tikv-repair made it: its "+
-				"cluster_id %s looks rounded, as by jq before 1.7; "+
-				"pass the file that plan has written",
-				head.PlanID, head.ClusterID)
-		}
-		return nil, fmt.Errorf("plan %s was changed after tikv-repair made it (its hash does not "+
-			"match): run plan again instead of editing the file", head.PlanID)
-	}
-	p, err := upgrade(b, head.Format)
-	if err != nil {
-		return nil, &NewerError{Tool: head.Tool, Reason: fmt.Sprintf("plan %s: %v", head.PlanID,
-			err)}
-	}
-	// Another release may have other fields, or another order. The bytes of all other plans can be
-	// made again, and would double the memory of a large one.
-	if p.computeHash() != p.Hash {
-		p.source = bytes.Clone(b)
-	}
-	return p, nil
-}
-
-// matchesHash tells whether hash is the last field of the plan file b, and is the hash of b with
-// that field empty.
-func matchesHash(b []byte, hash string) bool {
-	body, ok := bytes.CutSuffix(b, []byte(`"hash":"`+hash+`"}`))
-	return ok && hashOf(body, []byte(`"hash":""}`)) == hash
-}
-
-// undoFormatting takes back the changes of an editor or of jq: it removes spaces, and escapes <, >
-// and & again. b must be valid JSON.
-func undoFormatting(b []byte) []byte {
-	var plain, escaped bytes.Buffer
-	_ = json.Compact(&plain, b)
-	json.HTMLEscape(&escaped, plain.Bytes())
-	return escaped.Bytes()
-}
-
-// mayBeRounded tells whether a number is too large for a float64, and is printed as one would be.
-func mayBeRounded(n json.Number) bool {
-	f, err := n.Float64()
-	if err != nil {
-		return false
-	}
-	const maxExact = 1 << 53
-	looksLikeFloat := strings.ContainsAny(string(n), "eE") ||
-		strconv.FormatFloat(f, 'f', -1, 64) == string(n)
-	return f > maxExact && looksLikeFloat
 }
 
 // Store returns the part of the plan for one store; nil if the store is not in the plan.

@@ -10,14 +10,12 @@ import (
 )
 
 // A release wrote this plan, with the fields of all kinds in one struct.
-func TestQuestionsKeepTheHashOfAPlan(t *testing.T) {
+func TestQuestionsKeepTheirBytes(t *testing.T) {
 	const questions = `"questions":[` +
 		`{"question_id":"log-4-1-7","kind":"log","stores":[1],"reason":"a \u003c b",` +
 		`"region_id":4,"first":7,"last":9},` +
 		`{"question_id":"preview-1","kind":"preview","stores":[1],"reason":""}],`
-	empty, _ := json.Marshal(&Plan{Format: PlanFormat, PlanID: "p"})
-	body := strings.Replace(strings.TrimSuffix(string(empty), `"hash":""}`), `"summary"`,
-		questions+`"summary"`, 1)
+	body := `{"format":2,"plan_id":"p",` + questions
 	file := fmt.Sprintf(`%s"hash":"%s"}`+"\n", body, hashOf([]byte(body+`"hash":""}`)))
 	p, err := DecodePlan([]byte(file))
 	if err != nil {
@@ -28,8 +26,9 @@ func TestQuestionsKeepTheHashOfAPlan(t *testing.T) {
 		t.Errorf("%+v, %v", q, err)
 	}
 	p.Seal()
-	if again, err := p.Encode(); err != nil || string(again) != file {
-		t.Errorf("encoded as %s, %v", again, err)
+	if again := encode(t, p); !strings.Contains(strings.ReplaceAll(string(again), "\n", ""),
+		questions) {
+		t.Errorf("encoded as %s", again)
 	}
 	if _, err := report.AskNewer.Argument(p.Questions[0]); err == nil {
 		t.Error("an argument with unknown fields is decoded")

@@ -14,8 +14,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// upgrade decodes a plan file of any release into today's form, and refuses unknown fields. It
-// cannot supply what a release has not worked out, such as Plan.Losses: that stays nil.
+// upgrade decodes an entire plan file of any release into today's form, and refuses unknown fields.
+// It cannot supply what a release has not worked out, such as Plan.Losses: that stays nil.
 func upgrade(b []byte, format int) (*Plan, error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
@@ -25,6 +25,10 @@ func upgrade(b []byte, format int) (*Plan, error) {
 			return nil, err
 		}
 		return old.toPlan(), nil
+	}
+	if format == PlanFormat {
+		p := new(Plan)
+		return p, d.Decode(p)
 	}
 	old := new(plan2)
 	if err := d.Decode(old); err != nil {

@@ -27,7 +27,7 @@ func (p *Plan) WithoutRows() *Plan {
 	if !hasRows {
 		return nil
 	}
-	out.Format, out.RowsIn = PlanFormat, p.Hash
+	out.RowsIn = p.Hash
 	out.Seal()
 	return &out
 }

@@ -38,13 +38,13 @@ func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err erro
 			return nil, &endOfMend{result: e.Finished}
 		}
 		if e.Unfinished {
-			stored, err := agent.StoredPlan.Of(ctx, s, e.PlanID)
+			stored, err := agent.StoredPlan(ctx, s, e.PlanID)
 			if err != nil {
-				return stored.Plan, err
+				return nil, err
 			}
 			d.options.Say("continuing plan %s, found in %s", e.PlanID, s.Dir())
 			d.options.Plan.ToTS = stored.ToTS
-			return stored.Plan, nil
+			return stored, nil
 		}
 	}
 	return nil, nil
@@ -60,11 +60,10 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 		return nil
 	}
 	// The earlier plan must have exactly the given stores.
-	stored, err := agent.StoredPlan.Of(ctx, d.stores[i], d.stores[i].earlier.PlanID)
+	p, err := agent.StoredPlan(ctx, d.stores[i], d.stores[i].earlier.PlanID)
 	if err != nil {
 		return err
 	}
-	p := stored.Plan
 	notGiven := func(part plan.StorePlan) bool { return d.store(part.StoreID) == nil }
 	if len(p.Stores) != len(d.stores) || slices.ContainsFunc(p.Stores, notGiven) {
 		return nil

@@ -80,11 +80,10 @@ func (d *driver) prepareEach(ctx context.Context, members []*Participant,
 	if d.mode.planIsFixed {
 		storesPerHost = rpc.InTurn
 	}
-	sentPlan := agent.Send(d.plan)
 	stuckRegions = make([]uint64, len(members))
 	err = rpc.Each(ctx, members, storesPerHost, func(ctx context.Context, i int,
 		m *Participant) error {
-		if err := agent.TakePlan.Do(ctx, m, sentPlan); err != nil {
+		if err := agent.TakePlan.Do(ctx, m, d.partFor(i)); err != nil {
 			return err
 		}
 		ownRequest := request
@@ -102,6 +101,14 @@ func (d *driver) prepareEach(ctx context.Context, members []*Participant,
 		return nil
 	})
 	return stuckRegions, err
+}
+
+// partFor returns the plan for the i-th of newMembers.
+func (d *driver) partFor(i int) agent.PlanFile {
+	if d.mode.onePart { // if the store has lost its id, it looks for itself in the plan
+		return agent.PlanFile{Plan: d.plan, For: d.stores[0].StoreID}
+	}
+	return agent.PlanFile{Plan: d.plan, For: d.plan.Stores[i].StoreID}
 }
 
 // stuckRegionOf returns the region that an error of agent.Prepare shows to be stuck, or 0.

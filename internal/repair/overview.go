@@ -2,6 +2,7 @@ package repair
 
 import (
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -12,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
 // Overview is all that the operator is told before a repair writes: its changes, losses, problems,
@@ -90,13 +92,10 @@ func (d *driver) sealPlan() {
 	if d.reports != nil { // this run has made the plan
 		d.plan.Seal()
 	}
-	// A store may have got the plan before its last changes, and then has another hash.
-	// Participant.fence sends amendedPlan to such a store.
-	amended := agent.Send(d.plan)
+	p := d.plan
+	pack := sync.OnceValues(func() (*rpc.Shared[agent.PackedPlan], error) { return agent.Pack(p) })
 	for _, m := range d.members {
-		if m.Result.PlanHash != d.plan.Hash {
-			m.amendedPlan = amended
-		}
+		m.plan, m.packPlan = p, pack
 	}
 }
 

@@ -137,8 +137,8 @@ func (r *reportedStore) planningReplies(f *offlineCluster) []rpc.Reply {
 			}
 			return none, nil // the driver already has the report from the file
 		}),
-		agent.TakePlan.Reply(func(sent *agent.SentPlan) (rpc.Empty, error) {
-			f.setPlan(sent.Value.Plan)
+		agent.TakePlan.Reply(func(sent agent.PlanFile) (rpc.Empty, error) {
+			f.setPlan(sent.Plan)
 			return none, nil
 		}),
 		agent.Prepare.Reply(func(agent.Preparation) (*agent.Prepared, error) {

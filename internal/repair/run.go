@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -53,9 +54,9 @@ type Participant struct {
 	// guardProblems are set by guardRows. The store's own answers lack them, so update adds them to
 	// each new result.
 	guardProblems []problem.Record
-	// amendedPlan is set by driver.sealPlan if the plan has changed since the store got it. fence
-	// sends it to the store.
-	amendedPlan *agent.SentPlan
+	// plan and packPlan are set by driver.sealPlan, for sendPlan. They are nil without a plan.
+	plan     *plan.Plan
+	packPlan func() (*rpc.Shared[agent.PackedPlan], error)
 }
 
 // addGuardProblems adds the problems of the guard to those that the store has found itself.
@@ -228,12 +229,32 @@ func commitAndVerify(ctx context.Context, o *Options, members []*Participant) er
 	return o.Verified(ctx)
 }
 
-// fence fences the store. It sets Begun, also after an error that may have left a fence.
-func (m *Participant) fence(ctx context.Context, force map[string]bool) error {
-	if m.amendedPlan != nil {
-		if err := agent.TakePlan.Do(ctx, m, m.amendedPlan); err != nil {
+// sendPlan gives the store its part again if the plan has changed since the store got it. Then it
+// sends the plan for the undo files, unless an earlier run has made them.
+func (m *Participant) sendPlan(ctx context.Context) error {
+	if m.plan == nil {
+		return nil
+	}
+	if m.Result.PlanHash != m.plan.Hash {
+		amended := agent.PlanFile{Plan: m.plan, For: m.Result.StoreID}
+		if err := agent.TakePlan.Do(ctx, m, amended); err != nil {
 			return err
 		}
+	}
+	if m.Begun {
+		return nil
+	}
+	packed, err := m.packPlan()
+	if err != nil {
+		return err
+	}
+	return agent.KeepPlan.Do(ctx, m, packed)
+}
+
+// fence fences the store. It sets Begun, also after an error that may have left a fence.
+func (m *Participant) fence(ctx context.Context, force map[string]bool) error {
+	if err := m.sendPlan(ctx); err != nil {
+		return err
 	}
 	err := agent.Fence.Do(ctx, m, agent.Consent{Force: force, Guarded: m.guardProblems})
 	m.Begun = m.Begun || err == nil || errors.Is(err, errs.ErrPartial) || transport.Unreachable(err)

@@ -192,7 +192,7 @@ func TestLostBlobsComeFromTheLogs(t *testing.T) {
 		t.Errorf("rows of %q may be lost", res.MayLack)
 	}
 	sameRowsAs(t, w.read(t), want)
-	status.CheckShortForms(t, fixtures.Disk(w.mem), w.dir)
+	status.CheckHeaders(t, fixtures.Disk(w.mem), w.dir)
 }
 
 // rewound returns v857-levels after a rewind. Its raft logs still have the deleted versions.

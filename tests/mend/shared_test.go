@@ -67,16 +67,16 @@ func (w *world) asOlderRelease(t *testing.T) {
 	must(t, err)
 	for _, tx := range txs {
 		var record map[string]json.RawMessage
-		if tx.Plan(&record) != nil {
+		if tx.PlanWithLists(&record) != nil {
 			continue // the power went off before
 		}
 		var preview agent.Result
 		must(t, json.Unmarshal(record["preview"], &preview))
-		record["lines"], err = json.Marshal(preview.Lines)
-		must(t, err)
+		record["lines"] = record["preview_regions"]
 		record["gaps"], err = json.Marshal(preview.Gaps)
 		must(t, err)
-		for _, field := range []string{"preview", "plan_hash", "cluster_plan"} {
+		for _, field := range []string{"preview", "preview_regions", "plan_hash", "cluster_plan",
+			"packed_plan"} {
 			delete(record, field)
 		}
 		b, err := json.Marshal(record)

@@ -8,6 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
@@ -82,8 +84,8 @@ func TestRecordIsNotReadBack(t *testing.T) {
 	}
 }
 
-// status, undo and discard do not read the files that grow with the regions.
-func TestShortForms(t *testing.T) {
+// status, undo and discard do not read the lines that grow with the regions.
+func TestOnlyHeadersAreRead(t *testing.T) {
 	t.Parallel()
 	t3 := mvcc.TS(fixtures.Facts(t, "single-default").T3)
 	for _, toTS := range []mvcc.TS{0, t3} {
@@ -91,21 +93,31 @@ func TestShortForms(t *testing.T) {
 		must(t, many.Grow(fixtures.Disk(mem), "/data", t3, 10, 10))
 		repairCounted(t, mem, subset{survive: []string{"/data"}}, "recover",
 			plan.Options{PlanID: "p", FailedStores: []uint64{1002, 1003}, ToTS: toTS})
-		status.CheckShortForms(t, fixtures.Disk(mem), "/data")
+		status.CheckHeaders(t, fixtures.Disk(mem), "/data")
 
 		discarded := fixtures.Disk(mem.CrashClone(vfs.CrashCloneCfg{}))
 		_, err := undo.Discard(discarded, "/data",
 			undo.Options{Force: map[string]bool{new(problem.RowsNotSaved).Name(): true}})
 		must(t, err)
-		status.CheckShortForms(t, discarded, "/data") // now of the record
+		status.CheckHeaders(t, discarded, "/data") // now of the record
 
-		reads := fixtures.CountReads(fixtures.Disk(mem))
+		// Each read takes the header, and a buffer of the next line. No read gets to the long tail.
+		const tail = 4 << 20
+		fs := fixtures.Disk(mem)
+		for _, name := range []string{"plan.json", "result.json"} {
+			file := fs.PathJoin(journal.BackupDir(fs, "/data", "p"), name)
+			text, err := fsys.ReadFile(fs, file, fsys.LargeFile)
+			must(t, err)
+			text = append(text, bytes.Repeat([]byte(" "), tail)...)
+			must(t, fsys.WriteFileSync(fs, file, text, ""))
+		}
+		reads := fixtures.CountReads(fs)
 		_, err = undo.Undo(reads, "/data", undo.Options{})
 		must(t, err)
 		_, err = undo.Discard(reads, "/data", undo.Options{})
 		must(t, err)
-		if n := reads.Of("plan.json") + reads.Of("result.json"); n > 0 {
-			t.Errorf("T = %d: undo and discard have read %d bytes of the entire files", toTS, n)
+		if n := reads.Of("plan.json") + reads.Of("result.json"); n > tail/10 {
+			t.Errorf("T = %d: undo and discard have read %d bytes of the two files", toTS, n)
 		}
 	}
 }

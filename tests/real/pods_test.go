@@ -18,6 +18,8 @@ import (
 
 	"github.com/tikv/client-go/v2/config"
 
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/tests/bank"
 	"github.com/tikv-repair/tikv-repair/tests/kubesim"
 )
@@ -207,13 +209,11 @@ func (p *pods) believeBackup(pod string) {
 		p.Fatal("no backup on", pod)
 	}
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		made, err := agent.ReadPlan(fsys.NewOS(), file)
 		check(p.T, err)
-		var backup struct {
-			Plan json.RawMessage `json:"cluster_plan"`
-		}
-		check(p.T, json.Unmarshal(text, &backup))
-		p.believe(p.parse(`{"plan":` + string(backup.Plan) + `}`))
+		text, err := made.Encode()
+		check(p.T, err)
+		p.believe(p.parse(`{"plan":` + string(text) + `}`))
 	}
 }
 

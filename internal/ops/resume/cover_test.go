@@ -7,7 +7,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -89,7 +88,7 @@ func TestRejected(t *testing.T) {
 			x.Epoch.Version, x.Epoch.ConfVer = c.version, c.confVer
 			f.regions = append(f.regions, x)
 		}
-		known, stale, err := f.countPDRegions(t.Context(), &undo.Outline{Plan: p})
+		known, stale, err := f.countPDRegions(t.Context(), p)
 		if err != nil || known != len(f.regions) || stale != c.stale {
 			t.Errorf("%+v: %d of %d, %v", c, stale, known, err)
 		}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -16,10 +16,10 @@ import (
 
 // countPDRegions counts the regions that PD knows, and those of them that are newer than an
 // overlapping region of the repair.
-func (r *run) countPDRegions(ctx context.Context, outline *undo.Outline) (known, newer int,
+func (r *run) countPDRegions(ctx context.Context, outline *plan.Plan) (known, newer int,
 	err error) {
 	// The plan is opened at the first call of next: as a rule, PD knows no regions.
-	next, stop := iter.Pull2(outline.NewRegions())
+	next, stop := iter.Pull2(newRegions(outline))
 	defer stop()
 	var repaired raftstate.Region
 	var more bool
@@ -46,6 +46,19 @@ func (r *run) countPDRegions(ctx context.Context, outline *undo.Outline) (known,
 		}
 	}
 	return known, newer, nil
+}
+
+// newRegions yields the descriptors of the regions that a plan changes and keeps, in key order.
+func newRegions(p *plan.Plan) iter.Seq2[raftstate.Region, error] {
+	return func(yield func(raftstate.Region, error) bool) {
+		for r, err := range p.AllRegions() {
+			if err != nil {
+				yield(raftstate.Region{}, err)
+			} else if r.New.ID != 0 && !yield(r.New, nil) {
+				return
+			}
+		}
+	}
 }
 
 // wouldReject tells whether PD would reject a repaired region that overlaps inPD

@@ -9,10 +9,10 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
@@ -163,7 +163,7 @@ func (r *run) prepareLaunch(ctx context.Context) (restart.Input, error) {
 
 // readStoppedCluster reads the repair, and the directories of PD. The outline is nil if there was
 // no repair. Input.PD is nil if PD has no directory left.
-func (r *run) readStoppedCluster(ctx context.Context) (restart.Input, *undo.Outline, error) {
+func (r *run) readStoppedCluster(ctx context.Context) (restart.Input, *plan.Plan, error) {
 	input, outline, err := r.readRepair(ctx)
 	if err != nil {
 		return input, nil, r.explainDamage(ctx, err)

@@ -3,7 +3,6 @@ package resume
 import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // PD may need a revival although the stores needed no repair. Then no plan exists, but the steps of
@@ -17,10 +16,10 @@ func (r *run) newEmptyPlan(input restart.Input) *plan.Plan {
 
 // withOnlyPD returns the input and the plan for a repair of only PD. Its steps are those after a
 // repair that has lost no store.
-func (r *run) withOnlyPD(input restart.Input) (restart.Input, *undo.Outline) {
+func (r *run) withOnlyPD(input restart.Input) (restart.Input, *plan.Plan) {
 	input.Edited, input.Repair = false, new(restart.AfterRepair)
 	if r.Launcher != nil {
 		input.Repair.Replicas = r.Launcher.Stores
 	}
-	return input, &undo.Outline{Plan: r.onlyPD}
+	return input, r.onlyPD
 }

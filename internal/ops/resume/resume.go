@@ -113,7 +113,7 @@ type run struct {
 	// planned is the repair of Options.Plan; zero without one. outlineOfPlan can be large, so the
 	// run keeps it only until it has its steps.
 	planned       Repair
-	outlineOfPlan *undo.Outline
+	outlineOfPlan *plan.Plan
 	// appliedDirs are the directories of this machine that the results of apply name.
 	appliedDirs []string
 	// res is the result. Run creates it when PD has answered.
@@ -175,10 +175,10 @@ func Run(ctx context.Context, fs fsys.FS, o Options) (*Result, error) {
 	}
 	r := &run{Options: o, fs: fs, pd: pd}
 	if r.Plan != "" {
-		if r.outlineOfPlan, err = undo.ReadOutline(fs, r.Plan); err != nil {
+		if r.outlineOfPlan, err = agent.ReadOutline(fs, r.Plan); err != nil {
 			return nil, err
 		}
-		r.planned = repairOf(r.outlineOfPlan.Plan)
+		r.planned = repairOf(r.outlineOfPlan)
 	}
 	if err := r.readStates(); err != nil {
 		return nil, err
@@ -331,7 +331,7 @@ func (r *run) prepare(ctx context.Context, live *pdstate.ClusterState) error {
 
 // computeSteps sets r.saved to the new steps for the plan p. It refuses if TiKV has started too
 // early, or if PD remembers newer regions.
-func (r *run) computeSteps(ctx context.Context, in restart.Input, p *undo.Outline,
+func (r *run) computeSteps(ctx context.Context, in restart.Input, p *plan.Plan,
 	live *pdstate.ClusterState) error {
 	// The steps must restore PD's own settings at the end, and not those with which an earlier run
 	// has halted the scheduling.
@@ -446,19 +446,19 @@ func FoundNoRepair(err error) bool { return errors.As(err, new(noRepairError)) }
 
 // readRepair reads the repair that was done, from the plan file or from the data directories. The
 // outline of the plan is nil if it finds no repair.
-func (r *run) readRepair(ctx context.Context) (restart.Input, *undo.Outline, error) {
+func (r *run) readRepair(ctx context.Context) (restart.Input, *plan.Plan, error) {
 	var in restart.Input
-	var p *undo.Outline
+	var p *plan.Plan
 	var err error
 	switch {
 	case r.Plan != "":
 		p = r.outlineOfPlan
-		in = plan.RestartOf(p.Plan)
-		in.Loss = loss.Merge(summarize.Plan(p.Plan), r.Cluster.LossSummary.Permanent())
+		in = plan.RestartOf(p)
+		in.Loss = loss.Merge(summarize.Plan(p), r.Cluster.LossSummary.Permanent())
 		if r.Cluster.RepairID == p.PlanID { // the stores also know what apply has accepted
 			in.Loss = cmp.Or(r.Cluster.LossSummary, in.Loss)
 		}
-		err = r.checkApplied(p.Plan)
+		err = r.checkApplied(p)
 	case len(r.Dirs) > 0:
 		if r.dirs, err = r.Reach(r.Dirs); err != nil {
 			return in, nil, err

@@ -1,10 +1,8 @@
 package resume
 
 import (
-	"bufio"
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"encoding/binary"
 	"encoding/json"
 	"flag"
@@ -30,6 +28,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
@@ -62,87 +61,46 @@ func (c *large) region(i int) raftstate.Region {
 		Peers: []raftstate.Peer{{ID: id + 1, StoreID: 1}, {ID: id + 2, StoreID: 2}}}
 }
 
-// write writes v as JSON. The keys of lists are elements of arrays in v. In place of each, it
-// writes one element for each region that the plan changes.
-func (c *large) write(w io.Writer, v any, lists map[string]func(raftstate.Region) any) {
-	b, _ := json.Marshal(v)
-	for len(b) > 0 {
-		at, list := len(b), ""
-		for mark := range lists {
-			if i := bytes.Index(b, []byte(mark)); i >= 0 && i < at {
-				at, list = i, mark
-			}
+// files writes the plan and the results of apply, and returns the plan's name and size.
+func (c *large) files(t *testing.T) (name string, size int64) {
+	p := &plan.Plan{PlanID: "recover-1", ClusterID: 7, Final: true,
+		Summary:     plan.Totals{Rewritten: c.n},
+		AfterRepair: &restart.AfterRepair{FailedStores: []uint64{3}, Replicas: 2}}
+	var actions []plan.Action
+	var lines []agent.RegionResult
+	for i := range c.n {
+		r := c.region(i)
+		if i%1000 == 0 {
+			p.AfterRepair.RemovePeers = append(p.AfterRepair.RemovePeers,
+				restart.DestroyedPeer{Region: r.ID, Store: 2})
 		}
-		_, _ = w.Write(b[:at])
-		b = b[at+len(list):]
-		for i := 0; list != "" && i < c.n; i++ {
-			if i%10 != 9 {
-				element, _ := json.Marshal(lists[list](c.region(i)))
-				_, _ = io.WriteString(w, ","[:min(i, 1)])
-				_, _ = w.Write(element)
-			}
+		if i%10 != 9 {
+			actions = append(actions, plan.Action{Kind: plan.ActionRewrite, RegionID: r.ID,
+				New: plan.NewState{Region: r}})
+			lines = append(lines, agent.RegionResult{Region: r.ID})
+			p.Regions = append(p.Regions, plan.RegionPlan{ID: r.ID, Old: r, New: r,
+				Survivors: make([]plan.Survivor, 2)})
 		}
 	}
-}
-
-func jsonOf(v any) string {
-	b, _ := json.Marshal(v)
-	return string(b)
-}
-
-// files writes the plan and the results of apply, and returns the plan's name and their size.
-func (c *large) files(t *testing.T) (name string, size int64) {
-	dir := t.TempDir()
-	create := func(name string, fill func(io.Writer), end func(*os.File, int64)) {
-		f, err := os.Create(filepath.Join(dir, name))
-		if err != nil {
+	p.Stores = []plan.StorePlan{{StoreID: 1, Actions: actions}, {StoreID: 2, Actions: actions}}
+	p.Seal()
+	name = filepath.Join(t.TempDir(), "plan.json")
+	if err := agent.WritePlan(fsys.NewOS(), name, p); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range p.Stores {
+		result := agent.Result{PlanID: p.PlanID, PlanHash: p.Hash, ClusterID: 7,
+			StoreID: s.StoreID, State: "done", Lines: lines}
+		file := filepath.Join(filepath.Dir(name), fmt.Sprint(s.StoreID, ".result"))
+		if err := commit.WriteJSON(fsys.NewOS(), file, result); err != nil {
 			t.Fatal(err)
 		}
-		w := bufio.NewWriter(f)
-		fill(w)
-		if w.Flush() != nil {
-			t.Fatal("cannot write ", name)
-		}
-		n, _ := f.Seek(0, io.SeekCurrent)
-		end(f, n)
-		size += n
-		if f.Close() != nil {
-			t.Fatal("cannot close ", name)
-		}
 	}
-	one := []plan.Action{{}}
-	p := &plan.Plan{Format: plan.PlanFormat, PlanID: "recover-1", ClusterID: 7, Final: true,
-		Stores:  []plan.StorePlan{{StoreID: 1, Actions: one}, {StoreID: 2, Actions: one}},
-		Regions: []plan.RegionPlan{{}}, Summary: plan.Totals{Rewritten: c.n},
-		AfterRepair: &restart.AfterRepair{FailedStores: []uint64{3}, Replicas: 2}}
-	for i := 0; i < c.n; i += 1000 {
-		p.AfterRepair.RemovePeers = append(p.AfterRepair.RemovePeers,
-			restart.DestroyedPeer{Region: c.region(i).ID, Store: 2})
+	st, err := os.Stat(name)
+	if err != nil {
+		t.Fatal(err)
 	}
-	hash := sha256.New()
-	create("plan.json", func(w io.Writer) {
-		c.write(io.MultiWriter(w, hash), p, map[string]func(raftstate.Region) any{
-			jsonOf(one[0]): func(r raftstate.Region) any {
-				return plan.Action{Kind: plan.ActionRewrite, RegionID: r.ID,
-					New: plan.NewState{Region: r}}
-			},
-			jsonOf(p.Regions[0]): func(r raftstate.Region) any {
-				return plan.RegionPlan{ID: r.ID, Old: r, New: r,
-					Survivors: make([]plan.Survivor, 2)}
-			}})
-	}, func(f *os.File, n int64) {
-		p.Hash = fmt.Sprintf("%x", hash.Sum(nil))
-		_, _ = f.WriteAt([]byte(p.Hash+`"}`), n-2)
-	})
-	line := func(r raftstate.Region) any { return agent.RegionResult{Region: r.ID} }
-	for _, s := range p.Stores {
-		create(fmt.Sprint(s.StoreID, ".result"), func(w io.Writer) {
-			c.write(w, agent.Result{PlanID: p.PlanID, PlanHash: p.Hash, ClusterID: 7,
-				StoreID: s.StoreID, State: "done", Lines: []agent.RegionResult{{}}},
-				map[string]func(raftstate.Region) any{jsonOf(agent.RegionResult{}): line})
-		}, func(*os.File, int64) {})
-	}
-	return filepath.Join(dir, "plan.json"), size
+	return name, st.Size()
 }
 
 // regions writes a list as PD does. Before TiKV starts, PD remembers older epochs.
@@ -294,7 +252,7 @@ func TestManyRegions(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("%d regions, files of %d MiB: %s, %d requests, largest answer %d KiB, heap %d MiB, "+
+	t.Logf("%d regions, a plan of %d MiB: %s, %d requests, largest answer %d KiB, heap %d MiB, "+
 		"%d bytes allocated for each region", c.n, size>>20, time.Since(began).Round(1e8),
 		c.requests, c.largest>>10, peak>>20, allocated/uint64(c.n))
 	for _, s := range res.Steps {

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // This file brings the state file of an older release into today's form. No other code knows the
@@ -41,7 +41,7 @@ func (m *savedState) upgrade() {
 // tikv-repair 0.2.0 saved only the id of the plan. The cluster id then comes from that plan: either
 // p, or the copy in the backup of a store, which is readable while TiKV runs. The last resort is
 // the name of the state file, by which the operator can confirm the cluster.
-func (r *run) upgradeClusterID(ctx context.Context, p *undo.Outline, pdCluster uint64) {
+func (r *run) upgradeClusterID(ctx context.Context, p *plan.Plan, pdCluster uint64) {
 	m := r.saved
 	if m.ClusterID == 0 && p != nil && p.PlanID == m.PlanID {
 		m.ClusterID = p.ClusterID

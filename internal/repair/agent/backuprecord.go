@@ -1,90 +1,134 @@
 package agent
 
 import (
-	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/json"
-	"fmt"
+	"errors"
 	"io"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/jsonlines"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
-// backupRecord is the content of plan.json in the backup. An interrupted run continues from it.
+// plan.json in the backup has the lines of package jsonlines. An interrupted run continues from it.
+//
+//	{ … ,"cluster_plan":{…},"preview":{…},    the header: a backupRecord
+//	"preview_regions":[                       the lines of the preview: one for each action
+//	…
+//	],
+//	"packed_plan":"KLUv/…",                   the plan of the cluster, in base64
+//	"encrypted_plan":{…}                      see encryptedplan.go
+//	}
+//
+// Older releases have written only a backupRecord, with the entire plan and preview in it.
+
+// backupRecord is the header of plan.json.
 type backupRecord struct {
 	commit.Record
 	PlanHash string `json:"plan_hash"`
-	// Cluster is the plan with its hash. A command for several stores continues with it. In an
-	// encrypted store, its rows are in an encryptedPlan.
-	Cluster json.RawMessage `json:"cluster_plan"`
+	// Cluster is the plan.Plan.Header.
+	Cluster json.RawMessage `json:"cluster_plan,omitempty"`
 	Preview *Result         `json:"preview"`
 }
 
-// decodeClusterPlan returns the plan, perhaps without its rows: see withRows. Older releases have
-// indented the record, but the hash of the plan is that of one line.
-func (r *backupRecord) decodeClusterPlan() (*plan.Plan, error) {
-	var line bytes.Buffer
-	if err := json.Compact(&line, r.Cluster); err != nil {
-		return nil, err
-	}
-	decoded, err := plan.DecodePlan(line.Bytes())
-	if err == nil && decoded.RowsIn != "" {
-		decoded.Hash = decoded.RowsIn // results refer to the plan with its rows
-	}
-	return decoded, err
+// backupFile is the entire plan.json.
+type backupFile struct {
+	backupRecord
+	Lines     []RegionResult `json:"preview_regions"`
+	Packed    []byte         `json:"packed_plan"`
+	Encrypted *encryptedPlan `json:"encrypted_plan"`
 }
 
-// encodeBackupRecord implements Part.Record. It completes r, and returns a backupRecord with
-// its short form. The record is streamed: the JSON of the plan takes more memory than the plan.
+func (f *backupFile) write(out io.Writer) error {
+	w := jsonlines.NewWriter(LimitPlanFile(out))
+	w.Begin(&f.backupRecord)
+	jsonlines.List(w, "preview_regions", f.Lines)
+	w.Member("packed_plan", f.Packed)
+	if f.Encrypted != nil {
+		w.Member("encrypted_plan", f.Encrypted)
+	}
+	w.End()
+	return w.Flush()
+}
+
+// preview returns the preview with its lines.
+func (f *backupFile) preview() *Result {
+	p := cmp.Or(f.Preview, new(Result))
+	if f.Lines != nil {
+		p.Lines = f.Lines
+	}
+	return p
+}
+
+// encodeBackupRecord implements Part.Record. It completes r, and returns the writer of plan.json.
 func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
+	if sc.packed.Entire == nil {
+		return nil, errors.New("the store has not got the plan for its undo files")
+	}
 	r.RepairID, r.T, r.ToTime, r.Broken = sc.plan.PlanID, sc.plan.ToTS, sc.plan.ToTS.RFC3339(),
 		sc.brokenBefore
 	r.Damaged, r.RaftLost = sc.heal != nil, sc.raftLost
 	sc.Result.Command, sc.Result.PlanHash = r.Command, sc.plan.Hash
-	// Encode the record without its two long parts, and put these in the place of the nulls.
 	preview := *sc.Result
 	preview.Lines = nil
-	rest, err := json.Marshal(&backupRecord{Record: *r, PlanHash: sc.plan.Hash, Preview: &preview})
-	if err != nil {
-		return nil, err
-	}
-	open, writeEncrypted, err := sc.protectRows()
-	if err != nil {
-		return nil, err
-	}
-	const planKey, linesKey = `"cluster_plan":`, `"regions":`
-	before, rest, _ := bytes.Cut(rest, []byte(planKey+"null"))
-	between, after, _ := bytes.Cut(rest, []byte(linesKey+"null"))
-	entire := journal.Streamed(func(file io.Writer) error {
-		w := bufio.NewWriter(LimitPlanFile(file)) // Flush returns the error of any write
-		fmt.Fprintf(w, "%s%s", before, planKey)
-		planErr := open.WriteValue(w)
-		fmt.Fprintf(w, "%s%s", between, linesKey)
-		linesErr := writeLines(w, sc.Result.Lines)
-		fmt.Fprintf(w, "%s", bytes.TrimSuffix(after, []byte("}")))
-		encryptedErr := writeEncrypted(w)
-		fmt.Fprint(w, "}")
-		return cmp.Or(planErr, linesErr, encryptedErr, w.Flush())
-	})
-	return withShortPlan(entire, backupRecord{Record: *r, Preview: &preview}, open), nil
+	f := &backupFile{Lines: sc.Result.Lines, Packed: sc.packed.Entire,
+		backupRecord: backupRecord{*r, sc.plan.Hash, sc.packed.Header, &preview}}
+	err := sc.protectRows(f)
+	sc.packed = PackedPlan{} // frees it when the file is written
+	return journal.Streamed(f.write), err
 }
 
-// writeLines writes a JSON list, one item at a time. The caller must flush w.
-func writeLines(w *bufio.Writer, lines []RegionResult) error {
-	fmt.Fprint(w, "[")
-	for i := range lines {
-		line, err := json.Marshal(&lines[i])
-		if err != nil {
-			return err
-		}
-		if i > 0 {
-			fmt.Fprint(w, ",")
-		}
-		fmt.Fprintf(w, "%s", line)
+// decodePlan returns the plan of the cluster, perhaps without its rows: see withRows. decode is
+// plan.DecodePlan or plan.DecodeOutline.
+func (f *backupFile) decodePlan(decode decoder) (*plan.Plan, error) {
+	header, err := plan.DecodePlan(f.Cluster)
+	if err != nil || header.ExcerptOf == "" { // an older release has the entire plan there
+		return header, err
 	}
-	fmt.Fprint(w, "]")
-	return nil
+	p, err := decode(f.Packed)
+	if err == nil && p.Hash != header.Hash {
+		return nil, errors.New("the file has the header of one plan, and the lines of another")
+	}
+	return p, err
+}
+
+type decoder func(file []byte) (*plan.Plan, error)
+
+// errNoPlan means that a command has needed no plan, or that its release has stored none.
+var errNoPlan = errors.New("the repair has no plan")
+
+// HeaderOf returns the plan.Plan.Header in the backup of a repair; the entire plan, if an older
+// release has written the backup. The error for a damaged one is ErrCorrupt.
+func HeaderOf(tx *journal.Tx) (*plan.Plan, error) {
+	var r backupRecord
+	if err := tx.Plan(&r); err != nil {
+		return nil, err
+	}
+	if r.Cluster == nil {
+		return nil, errNoPlan
+	}
+	p, err := plan.DecodePlan(r.Cluster)
+	return p, asCorrupt(tx, err)
+}
+
+// outlineIn is HeaderOf for the outline of the plan, in a file that was read from tx.
+func (f *backupFile) outlineIn(tx *journal.Tx) (*plan.Plan, error) {
+	if f.Cluster == nil {
+		return nil, errNoPlan
+	}
+	p, err := f.decodePlan(plan.DecodeOutline)
+	return p, asCorrupt(tx, err)
+}
+
+// asCorrupt explains why the plan in the backup tx does not decode.
+func asCorrupt(tx *journal.Tx, err error) error {
+	if err == nil || errors.As(err, new(*plan.NewerError)) {
+		return err
+	}
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "read plan", Path: tx.Backup(), Err: err,
+		Advice: hint.Say("`status DIR…`")}
 }

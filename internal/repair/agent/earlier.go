@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -85,17 +86,38 @@ func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
 	return a.findFinished(r)
 }
 
-// StoredPlan returns the plan with an id that an earlier run has left in its backup.
-var StoredPlan = rpc.New("store/plan", (*agent).storedPlan).UpTo(maxQuotedPlan).Checked(
-	func(_ string, f PlanFile) bool { return f.Plan != nil })
+// StoredPlan returns the plan with an id that an earlier run has left in the backup of a store.
+func StoredPlan(ctx context.Context, store rpc.Client, id string) (*plan.Plan, error) {
+	packed, err := askStoredPlan.Of(ctx, store, id)
+	if err != nil {
+		return nil, err
+	}
+	p, err := plan.DecodePlan(packed)
+	if err != nil {
+		return nil, transport.Malformed(store.Dir(), "its plan is not one of this program", err)
+	}
+	return p, nil
+}
 
-func (a *agent) storedPlan(_ context.Context, id string) (f PlanFile, _ error) {
+var askStoredPlan = rpc.New("store/plan", (*agent).storedPlan).UpTo(2 * journal.MaxPlanFile)
+
+func (a *agent) storedPlan(_ context.Context, id string) (packed []byte, _ error) {
 	tx, err := journal.Open(a.fs, a.dir, id)
 	if err != nil {
-		return f, err
+		return nil, err
 	}
-	f.Plan, err = entirePlanOf(a.fs, tx)
-	return f, err
+	var f backupFile
+	if err := tx.PlanWithLists(&f); err != nil {
+		return nil, err
+	}
+	p, err := f.outlineIn(tx)
+	if err != nil {
+		return nil, err
+	}
+	if p, err = f.withRows(a.fs, tx.Backup(), p, plan.DecodeOutline); err != nil {
+		return nil, err
+	}
+	return p.Packed()
 }
 
 // Fenced tells whether a repair keeps TiKV from starting. It answers even after this run has been
@@ -144,7 +166,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 		return nil, refuse("the store is fenced by an unfinished %s, repair %s", record.Command,
 			fence.PlanID)
 	}
-	switch p, err := record.decodeClusterPlan(); {
+	switch p, err := plan.DecodePlan(record.Cluster); {
 	case err != nil:
 		return nil, refuse("cannot read the plan in its undo files: %v", err)
 	case !r.matchesPlan(p):
@@ -171,13 +193,11 @@ func (a *agent) findFinished(args Rerun) (Earlier, error) {
 		if err := tx.Plan(&record); err != nil || record.Cluster == nil {
 			continue // no readable plan, as after the command clean
 		}
-		p, err := record.decodeClusterPlan()
+		p, err := plan.DecodePlan(record.Cluster)
 		if err != nil || !args.matchesPlan(p) {
 			break
 		}
-		res, err := ResultIn(a.fs, a.dir, p, func(file string, r *Result) error {
-			return commit.ReadJSON(a.fs, file, "result", r)
-		})
+		res, err := ResultIn(a.fs, a.dir, p)
 		if err != nil || res == nil {
 			return Earlier{}, err
 		}

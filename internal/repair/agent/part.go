@@ -40,10 +40,11 @@ type storeChange struct {
 	//   - the backup (Tx), and the callbacks Record and Verify
 	//   - erased, in which the actions note deleted rows for the guard
 	Part
-	// plan is the plan of the cluster, and storePlan this store's share of it. TakePlan replaces
-	// both when the previews have amended the plan.
+	// plan is the plan of the cluster, perhaps only its Part for this store. storePlan has the
+	// store's actions. TakePlan replaces both when the previews have amended the plan.
 	plan      *plan.Plan
 	storePlan *plan.StorePlan
+	packed    PackedPlan // set by KeepPlan
 	threads   int
 	memory    int64
 	heal      *salvage.Plan // nil: no file is damaged

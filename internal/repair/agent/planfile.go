@@ -2,7 +2,7 @@ package agent
 
 import (
 	"bufio"
-	"cmp"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -40,56 +40,69 @@ func (l *limitedWriter) Write(b []byte) (int, error) {
 // ReadPlan reads a plan file, or the plan.json that apply left in a store's backup. It refuses a
 // plan that was edited.
 func ReadPlan(fs fsys.FS, path string) (*plan.Plan, error) {
-	st, err := fs.Stat(path)
-	if err != nil {
-		return nil, errs.IO("open", path, err)
-	}
-	defer progress.Begin(fs, "reading "+path).Reads(st.Size()).End()
-	b, err := fsys.ReadJSONText(fs, path, limitOfPlan(fs, path, st.Size()))
+	p, f, err := readPlan(fs, path, plan.DecodePlan)
 	if err != nil {
 		return nil, err
 	}
-	p, err := decodePlan(b)
+	return f.withRows(fs, fs.PathDir(path), p, plan.DecodePlan)
+}
+
+// ReadOutline is ReadPlan with plan.DecodeOutline. It needs no master key.
+func ReadOutline(fs fsys.FS, path string) (*plan.Plan, error) {
+	p, _, err := readPlan(fs, path, plan.DecodeOutline)
+	return p, err
+}
+
+// readPlan also returns the other content of a backup's plan.json, which is empty for a plan file.
+func readPlan(fs fsys.FS, path string, decode decoder) (p *plan.Plan, f *backupFile, _ error) {
+	st, err := fs.Stat(path)
+	if err != nil {
+		return nil, nil, errs.IO("open", path, err)
+	}
+	defer progress.Begin(fs, "reading "+path).Reads(st.Size()).End()
+	b, err := readPlanText(fs, path)
+	if err != nil {
+		return nil, nil, err
+	}
+	if f = new(backupFile); json.Unmarshal(b, f) == nil && f.Cluster != nil {
+		p, err = f.decodePlan(decode)
+	} else if p, err = decode(b); err == nil && p.ExcerptOf != "" {
+		err = errors.New("this is only the header of a plan")
+	}
 	if err != nil {
 		next := "make the plan again"
-		var newer *plan.NewerError
-		if errors.As(err, &newer) {
+		if newer, ok := errors.AsType[*plan.NewerError](err); ok {
 			next = "use tikv-repair " + newer.Tool + ", which made the plan"
 		}
-		return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "read plan", Path: path,
+		return nil, nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "read plan", Path: path,
 			Err: fsys.WithLine(b, err), Advice: hint.Words(next)}
 	}
-	return withRows(fs, fs.PathDir(path), p, func(v any) error {
-		return errs.IO("read", path, json.Unmarshal(b, v))
-	})
+	return p, f, nil
 }
 
-// limitOfPlan returns the most that ReadPlan reads of a file with a size. Only a file that begins
-// as the tool writes it may be very large: ReadPlan need not decode its text into a second copy.
-func limitOfPlan(fs fsys.FS, path string, size int64) int64 {
+// readPlanText returns the content of a file. It packs a plan in lines while it reads, so that the
+// text need not fit into memory. Only a file that begins as the tool writes it may be very large.
+func readPlanText(fs fsys.FS, path string) ([]byte, error) {
 	const ofOtherFile = 1 << 30
-	if size <= ofOtherFile {
-		return ofOtherFile
+	if fsys.IsStream(fs, path) {
+		return fsys.ReadJSONText(fs, path, ofOtherFile)
 	}
-	f, err := fs.Open(path)
+	f, _, err := fsys.OpenAtMost(fs, path, journal.MaxPlanFile)
 	if err != nil {
-		return ofOtherFile
+		return nil, err
 	}
 	defer f.Close()
-	head := make([]byte, 2)
-	if fsys.ReadFullAt(f, path, head, 0) != nil || string(head) != `{"` {
-		return ofOtherFile
+	in := bufio.NewReader(f)
+	switch start, _ := in.Peek(len(plan.FileStart)); { // after an error, ReadJSONText reports it
+	case string(start) == plan.FileStart:
+		return plan.Pack(func(w io.Writer) error {
+			_, err := io.Copy(w, in)
+			return errs.IO("read", path, err)
+		})
+	case bytes.HasPrefix(start, []byte(`{"`)):
+		return fsys.ReadJSONText(fs, path, journal.MaxPlanFile)
 	}
-	return journal.MaxPlanFile
-}
-
-// decodePlan decodes a plan file, or the plan inside the plan.json of a backup.
-func decodePlan(b []byte) (*plan.Plan, error) {
-	var inBackup backupRecord
-	if json.Unmarshal(b, &inBackup) == nil && inBackup.Cluster != nil {
-		return inBackup.decodeClusterPlan()
-	}
-	return plan.DecodePlan(b)
+	return fsys.ReadJSONText(fs, path, ofOtherFile)
 }
 
 // WritePlan writes a plan file completely or not at all. See fsys.WriteOutput.
@@ -99,10 +112,7 @@ func WritePlan(fs fsys.FS, path string, p *plan.Plan) error {
 	}
 	defer progress.Begin(fs, "writing "+path).End()
 	return fsys.WriteOutput(fs, fs, path, func(w io.Writer) error {
-		b := bufio.NewWriterSize(w, 1<<20)
-		writeErr := p.Write(LimitPlanFile(b))
-		flushErr := b.Flush()
-		return errs.IO("write", path, cmp.Or(writeErr, flushErr))
+		return errs.IO("write", path, p.Write(LimitPlanFile(w)))
 	})
 }
 
@@ -125,30 +135,4 @@ func instead(p *plan.Plan) hint.Message {
 func OneCommand(planID string) bool {
 	return slices.ContainsFunc([]string{"recover-", "reset-", "drop-peers-"},
 		func(command string) bool { return strings.HasPrefix(planID, command) })
-}
-
-// errNoPlan means that a command has needed no plan, or that its release has stored none.
-var errNoPlan = errors.New("the repair has no plan")
-
-// PlanOf returns the plan in the backup of a repair. The error for a damaged one is ErrCorrupt.
-// It needs no master key, so the plan may lack its rows.
-func PlanOf(tx *journal.Tx) (*plan.Plan, error) {
-	var r backupRecord
-	if err := tx.Plan(&r); err != nil {
-		return nil, err
-	}
-	return r.clusterPlan(tx)
-}
-
-// clusterPlan is PlanOf for a record that was read from tx.
-func (r *backupRecord) clusterPlan(tx *journal.Tx) (*plan.Plan, error) {
-	if r.Cluster == nil {
-		return nil, errNoPlan
-	}
-	p, err := r.decodeClusterPlan()
-	if err != nil && !errors.As(err, new(*plan.NewerError)) {
-		err = &errs.Error{Class: errs.ErrCorrupt, Op: "read plan", Path: tx.Backup(), Err: err,
-			Advice: hint.Say("`status DIR…`")}
-	}
-	return p, err
 }

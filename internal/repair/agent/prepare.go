@@ -19,7 +19,7 @@ import (
 // This file has the calls with which the driver gets one store ready for a repair. They run beside
 // the data, in this order:
 //
-//  1. TakePlan gives the store the plan of the cluster.
+//  1. TakePlan gives the store its part of the plan.
 //  2. Prepare makes the store's changes of regions in its view, an overlay over the unchanged
 //     files.
 //  3. MakePreview adds the rewind, if the plan has one, and returns the preview for the operator.
@@ -31,12 +31,12 @@ import (
 // the changes, and collects them in a Part. The agent embeds a writer, which later writes that
 // Part.
 
-// TakePlan gives the store the plan. The driver may send the plan again after Prepare, when the
-// previews have amended it.
+// TakePlan gives the store its part of the plan. The driver may send it again after Prepare, when
+// the previews have amended the plan.
 var TakePlan = rpc.New("store/take-plan", (*agent).takePlan)
 
-func (a *agent) takePlan(_ context.Context, sent *SentPlan) (rpc.Empty, error) {
-	a.plan = sent.Value.Plan
+func (a *agent) takePlan(_ context.Context, sent PlanFile) (rpc.Empty, error) {
+	a.plan = sent.needed()
 	if a.change != nil { // Prepare has run already
 		a.change.switchPlan(a.plan)
 	}

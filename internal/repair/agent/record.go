@@ -19,27 +19,27 @@ import (
 func ShortenRecord(tx *journal.Tx,
 	summarize func(*journal.Tx, *plan.Plan, *Result, []string) *loss.Summary) (record, result any,
 	_ error) {
-	var r recordWithPlan
+	var f backupFile
 	var res Result
-	if err := cmp.Or(tx.Plan(&r.backupRecord), tx.Result(&res)); err != nil {
+	if err := cmp.Or(tx.PlanWithLists(&f), tx.ResultWithLists(&res)); err != nil {
 		return nil, nil, err
 	}
-	p, err := r.clusterPlan(tx)
+	p, err := f.outlineIn(tx)
 	if err != nil && !errors.Is(err, errNoPlan) {
 		return nil, nil, err
 	}
-	loss := summarize(tx, p, &res, r.Force)
-	r.Preview = shortenPreview(r.Preview)
+	loss := summarize(tx, p, &res, f.Force)
+	short := &backupFile{backupRecord: backupRecord{Record: f.Record, PlanHash: f.PlanHash,
+		Preview: shortenPreview(f.Preview)}}
 	if p != nil {
-		r.Cluster = shortenPlan(p, r.StoreID, loss)
+		for _, l := range f.preview().Lines { // later reports ask which regions have changed
+			short.Lines = append(short.Lines, RegionResult{Region: l.Region})
+		}
+		if short.Cluster, short.Packed, err = packShortPlan(p, loss); err != nil {
+			return nil, nil, asCorrupt(tx, err)
+		}
 	}
-	return withShortPlan(&r, r.backupRecord, r.Cluster), shortenResult(&res, loss).withShort(), nil
-}
-
-// recordWithPlan encodes like a backupRecord.
-type recordWithPlan struct {
-	backupRecord
-	Cluster *plan.Plan `json:"cluster_plan,omitempty"`
+	return journal.Streamed(short.write), shortenResult(&res, loss).file(), nil
 }
 
 func shortenPreview(v *Result) *Result {
@@ -49,16 +49,16 @@ func shortenPreview(v *Result) *Result {
 	return &Result{StoreID: v.StoreID, PDDirs: v.PDDirs, RepairDirs: v.RepairDirs}
 }
 
-// shortenPlan returns the facts of a plan that resume and later repairs of a store need. The result
-// is not Final, so apply refuses it.
-func shortenPlan(p *plan.Plan, store uint64, loss *loss.Summary) *plan.Plan {
+// packShortPlan encodes the facts of a plan that resume and later repairs of a store need. That
+// plan is not Final, so apply refuses it.
+func packShortPlan(p *plan.Plan, loss *loss.Summary) (header, packed []byte, _ error) {
 	short := &plan.Plan{Format: plan.PlanFormat, PlanID: p.PlanID, Tool: p.Tool, Made: p.Made,
 		ClusterID: p.ClusterID, ToTS: p.ToTS, ToTime: p.ToTime, Consistent: p.Consistent,
 		SafePoint: p.SafePoint, Alone: p.Alone, Mend: p.Mend, ByHand: p.ByHand, Forced: p.Forced,
 		FailedStores: p.FailedStores, LostNodes: p.LostNodes, LivingNodes: p.LivingNodes,
 		Summary: p.Summary, LossSummary: loss, Price: p.Price, DeletedRows: p.DeletedRows,
 		OpenJobs: p.OpenJobs, Counters: p.Counters, Floors: p.Floors, PD: p.PD,
-		AfterRepair: p.AfterRepair}
+		AfterRepair: p.AfterRepair, Stores: p.Header().Stores}
 	if p.Consistency != nil {
 		short.Consistency = new(*p.Consistency)
 		short.Consistency.Partial = nil
@@ -71,24 +71,20 @@ func shortenPlan(p *plan.Plan, store uint64, loss *loss.Summary) *plan.Plan {
 			}
 		}
 	}
-	for _, s := range p.Stores {
-		actions := s.Actions
-		if s.StoreID != store { // one action shows that a store is not idle
-			actions = actions[:min(1, len(actions))]
+	for r, err := range p.AllRegions() { // resume compares their epochs with those in PD
+		if err != nil {
+			return nil, nil, err
 		}
-		s.Actions = nil
-		for _, a := range actions {
-			s.Actions = append(s.Actions, plan.Action{Kind: a.Kind, RegionID: a.RegionID})
-		}
-		short.Stores = append(short.Stores, s)
-	}
-	for _, r := range p.Regions { // resume compares their epochs with those in PD
 		if r.New.ID != 0 {
 			short.Regions = append(short.Regions, plan.RegionPlan{ID: r.ID, New: r.New})
 		}
 	}
 	short.Seal()
-	return short
+	all, err := Pack(short)
+	if err != nil {
+		return nil, nil, err
+	}
+	return all.Value.Header, all.Value.Entire, nil
 }
 
 func shortenResult(r *Result, loss *loss.Summary) *Result {

@@ -94,7 +94,7 @@ func (sc *storeChange) continueEarlierRun(backup *journal.Tx, fenced bool,
 		}
 		return false, nil
 	case published: // the new files are in place, so the recorded preview stands for the change
-		sc.Result = recorded.Preview
+		sc.Result = recorded.preview()
 		return false, nil
 	default: // the store still has its old files, so the change is planned again
 		return !sc.Idle, sc.checkUnchanged()
@@ -102,12 +102,12 @@ func (sc *storeChange) continueEarlierRun(backup *journal.Tx, fenced bool,
 }
 
 // readBackupRecord reads the plan.json of a backup. It refuses one that another plan has written.
-func (sc *storeChange) readBackupRecord(backup *journal.Tx) (*backupRecord, error) {
+func (sc *storeChange) readBackupRecord(backup *journal.Tx) (*backupFile, error) {
 	if backup.J.State == journal.Unreadable {
 		return nil, sc.referToStatus("the journal of an earlier run of this plan cannot be read")
 	}
-	var recorded backupRecord
-	if err := backup.Plan(&recorded); err != nil {
+	var recorded backupFile
+	if err := backup.PlanWithLists(&recorded); err != nil {
 		return nil, err
 	}
 	if recorded.PlanHash != sc.plan.Hash {

@@ -2,8 +2,10 @@ package agent
 
 import (
 	"errors"
+	"io"
 	"os"
 
+	"github.com/tikv-repair/tikv-repair/core/jsonlines"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
@@ -12,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/salvage"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -116,6 +119,28 @@ type RegionResult struct {
 	Replaced bool `json:"replaced,omitempty"`
 }
 
+// file returns the content of result.json. The lists of a plan's result follow a header. The other
+// commands change few regions, and status needs their lines.
+func (r *Result) file() any {
+	if r.PlanHash == "" {
+		return r
+	}
+	return journal.Streamed(func(out io.Writer) error {
+		w := jsonlines.NewWriter(out)
+		w.Begin(struct {
+			*Result
+			Lines  any `json:"regions,omitempty"` // these two hide the lists
+			Hashes any `json:"region_hashes,omitempty"`
+		}{Result: r})
+		jsonlines.List(w, "regions", r.Lines)
+		if len(r.Hashes) > 0 {
+			w.Member("region_hashes", r.Hashes)
+		}
+		w.End()
+		return w.Flush()
+	})
+}
+
 // addWriteCounts copies the numbers of written files and bytes from d.
 func (r *Result) addWriteCounts(d *rewrite.Draft) {
 	r.Written = d.BytesWritten
@@ -126,11 +151,11 @@ func (r *Result) addWriteCounts(d *rewrite.Draft) {
 	}
 }
 
-// ResultIn returns the result in the backup of a plan; nil if there is none. read decodes the file.
-func ResultIn(fs fsys.FS, dir string, p *plan.Plan, read func(file string, r *Result) error) (
-	*Result, error) {
+// ResultIn returns the result in the backup of a plan; nil if there is none.
+func ResultIn(fs fsys.FS, dir string, p *plan.Plan) (*Result, error) {
 	r := new(Result)
-	err := read(fs.PathJoin(journal.FilesDir(fs, dir, p.PlanID), "result.json"), r)
+	file := fs.PathJoin(journal.FilesDir(fs, dir, p.PlanID), "result.json")
+	err := commit.ReadJSON(fs, file, "result", r)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil, nil
 	}

@@ -1,47 +1,81 @@
 package agent
 
 import (
+	"context"
 	"encoding/json"
 
-	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
-// PlanFile wraps a plan for a call. Its JSON is one string with the exact bytes of the plan file,
-// so that the receiver can check the hash of the plan.
-type PlanFile struct{ *plan.Plan }
+// PlanFile wraps a plan, or an excerpt, for a call. Its JSON has the packed plan file, so that the
+// receiver can check the hash.
+type PlanFile struct {
+	*plan.Plan
+	// For is the one store whose part the receiver needs; 0: it needs the entire Plan.
+	For uint64
+}
 
-// maxQuotedPlan bounds the JSON of a PlanFile: quoting at most doubles the bytes of a plan.
-const maxQuotedPlan = 2 * journal.MaxPlanFile
+// needed returns as much of the plan as the receiver needs.
+func (f PlanFile) needed() *plan.Plan {
+	if f.For == 0 {
+		return f.Plan
+	}
+	return f.Part(f.For)
+}
 
 // MarshalJSON implements json.Marshaler.
 func (f PlanFile) MarshalJSON() ([]byte, error) {
 	if f.Plan == nil {
 		return []byte("null"), nil
 	}
-	b, err := f.Encode()
+	packed, err := f.needed().Packed()
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(string(b)) // as a string, no byte of it changes
+	return json.Marshal(packed)
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (f *PlanFile) UnmarshalJSON(b []byte) (err error) {
-	var file string
-	if err := json.Unmarshal(b, &file); err != nil {
+	var packed []byte
+	if err := json.Unmarshal(b, &packed); err != nil || packed == nil { // null: no plan
 		return err
 	}
-	if file == "" { // null: no plan
-		return nil
-	}
-	f.Plan, err = plan.DecodePlan([]byte(file))
+	f.Plan, err = plan.DecodePlan(packed)
 	return err
 }
 
-// SentPlan is the plan for all stores.
-type SentPlan = rpc.Shared[PlanFile]
+// PackedPlan is the plan of the cluster as the undo files keep it. Each store has the entire plan,
+// so that any of them can continue the repair. The control host encodes it once for all stores, and
+// these write the bytes without decoding them.
+type PackedPlan struct {
+	Header json.RawMessage // plan.Plan.Header
+	Entire []byte
+	// WithoutRows is for encrypted stores; nil if the plan carries no rows.
+	WithoutRows []byte
+}
 
-// Send wraps a sealed plan as the argument of TakePlan, which does the sending.
-func Send(p *plan.Plan) *SentPlan { return &SentPlan{Value: PlanFile{p}} }
+// Pack encodes a sealed plan as the argument of KeepPlan.
+func Pack(p *plan.Plan) (_ *rpc.Shared[PackedPlan], err error) {
+	var out PackedPlan
+	if out.Entire, err = p.Packed(); err != nil {
+		return nil, err
+	}
+	if open := p.WithoutRows(); open != nil {
+		if out.WithoutRows, err = open.Packed(); err != nil {
+			return nil, err
+		}
+		p = open
+	}
+	out.Header, err = p.Header().Encode()
+	return &rpc.Shared[PackedPlan]{Value: out}, err
+}
+
+// KeepPlan gives the store the plan for its undo files. It comes after Prepare, and before Fence.
+var KeepPlan = rpc.New("store/keep-plan", (*agent).keepPlan)
+
+func (a *agent) keepPlan(_ context.Context, sent *rpc.Shared[PackedPlan]) (rpc.Empty, error) {
+	a.change.packed = sent.Value
+	return rpc.Empty{}, nil
+}

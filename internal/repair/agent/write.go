@@ -214,7 +214,7 @@ func (p *Part) finishIdle(o *Options) error {
 	r := p.Result
 	r.State, r.Fenced, r.Backup = commit.StateUnchanged, o.StayFenced, p.Tx.Backup()
 	r.Command, r.Rewind = p.Tx.J.Command, nil
-	return p.Tx.FinishIdle(r.withShort(), p.Store.FS.PathJoin(p.Store.Layout.KVDir, "CURRENT"))
+	return p.Tx.FinishIdle(r.file(), p.Store.FS.PathJoin(p.Store.Layout.KVDir, "CURRENT"))
 }
 
 // verify checks the published files, and records the result. d is nil if an earlier run wrote them.
@@ -261,7 +261,7 @@ func (p *Part) finishVerified(o *Options, d *rewrite.Draft, verifyStart time.Tim
 	r.Ended = o.shownStart.Add(time.Since(o.realStart)).UTC().Format(time.RFC3339)
 	r.Seconds = time.Since(o.realStart).Seconds()
 	r.syncRewind(time.Since(verifyStart))
-	return p.Tx.FinishFenced(r.withShort())
+	return p.Tx.FinishFenced(r.file())
 }
 
 // Resume continues the repair tx of an interrupted run, whose plan.json holds the record r. If that
@@ -279,7 +279,7 @@ func (p *Part) Resume(tx *journal.Tx, r *commit.Record, o *Options) (published b
 	p.Tx, o.Now = tx, r.Written
 	r.Accept(&o.Force) // the problems that the interrupted run has accepted stay accepted
 	if tx.J.State == journal.Done {
-		return true, tx.Result(p.Result)
+		return true, tx.ResultWithLists(p.Result)
 	}
 	o.Say("continuing repair %s, interrupted in state %s", tx.J.PlanID, tx.J.State)
 	// The run may have been interrupted after it wrote the journal, and before the fence.

@@ -18,10 +18,12 @@ package keptrows
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 
 	"github.com/zeebo/xxh3"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/jsonlines"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
@@ -83,38 +85,29 @@ func dirOf(fs fsys.FS, tx *journal.Tx) string { return fs.PathJoin(tx.Backup(), 
 // nameOf returns the name of Tables[i].
 func (x *index) nameOf(i int) string { return fmt.Sprintf("%s-%d.sst", x.Tables[i].CF, i+1) }
 
-func checksumLine(text []byte) []byte { return fmt.Appendf(nil, "%016x\n", xxh3.Hash(text)) }
+const checksumFormat = "%016x\n"
 
-// encode measures the replicas first, and then encodes them one by one into a buffer of that size.
-// With 100,000 regions, one json.Marshal and its copies would take a third of the memory.
-func (x *index) encode() ([]byte, error) {
-	rest := *x
-	rest.Replicas = nil
-	end, err := json.Marshal(rest)
-	if err != nil || x.Replicas == nil {
-		return append(checksumLine(end), end...), err
+func checksumLine(text []byte) []byte { return fmt.Appendf(nil, checksumFormat, xxh3.Hash(text)) }
+
+// write writes the file. It encodes the index twice, so that the text need not fit into memory.
+func (x *index) write(out io.Writer) error {
+	sum := xxh3.New()
+	if err := x.writeJSON(sum); err != nil {
+		return err
 	}
-	const start = `{"replicas":[`
-	sumSize := len(checksumLine(nil))
-	size := sumSize + len(start) + len(end) + 1
-	for i := range x.Replicas {
-		text, err := json.Marshal(&x.Replicas[i])
-		if err != nil {
-			return nil, err
-		}
-		size += len(text) + 1
+	if _, err := fmt.Fprintf(out, checksumFormat, sum.Sum64()); err != nil {
+		return err
 	}
-	out := append(make([]byte, sumSize, size), start...)
-	for i := range x.Replicas {
-		if i > 0 {
-			out = append(out, ',')
-		}
-		text, _ := json.Marshal(&x.Replicas[i]) // it has worked above
-		out = append(out, text...)
-	}
-	out = append(append(out, "],"...), end[1:]...)
-	copy(out, checksumLine(out[sumSize:]))
-	return out, nil
+	return x.writeJSON(out)
+}
+
+func (x *index) writeJSON(out io.Writer) error {
+	w, header := jsonlines.NewWriter(out), *x
+	header.Replicas = nil
+	w.Begin(&header)
+	jsonlines.List(w, "replicas", x.Replicas)
+	w.End()
+	return w.Flush()
 }
 
 func decodeIndex(path string, content []byte) (*index, error) {

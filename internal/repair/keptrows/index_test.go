@@ -1,6 +1,7 @@
 package keptrows
 
 import (
+	"bytes"
 	"reflect"
 	"testing"
 
@@ -10,7 +11,7 @@ import (
 // A changed byte is noticed, and no content makes the decoder panic.
 func FuzzIndex(f *testing.F) {
 	want := &index{Format: indexFormat, StoreID: 4, Tables: []table{{"write", 9}}}
-	content, _ := want.encode()
+	content := encode(f, want)
 	f.Add(content[17:], 0)
 	f.Add([]byte(`{"format":1,"replicas":[{}]}`), 20)
 	f.Fuzz(func(t *testing.T, text []byte, at int) {
@@ -26,17 +27,21 @@ func FuzzIndex(f *testing.F) {
 	})
 }
 
-// encode joins the JSON of the replicas by hand.
 func TestReplicasAreReadBack(t *testing.T) {
 	all := []cluster.Replica{{Index: 7}, {Gaps: `a "quoted" ], text`}, {NoApplyState: true}}
 	for n := range len(all) + 1 {
 		want := &index{Format: indexFormat, StoreID: 4, Replicas: all[:n]}
-		content, err := want.encode()
-		if err != nil {
-			t.Fatal(err)
-		}
+		content := encode(t, want)
 		if got, err := decodeIndex("f", content); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%d replicas: %+v, %v", n, got, err)
 		}
 	}
+}
+
+func encode(t testing.TB, x *index) []byte {
+	var b bytes.Buffer
+	if err := x.write(&b); err != nil {
+		t.Fatal(err)
+	}
+	return b.Bytes()
 }

@@ -111,13 +111,15 @@ func (w *writer) write() error {
 	}
 	slices.Sort(w.Absent)
 	slices.Sort(w.Hidden)
-	content, err := w.encode()
+	path := fs.PathJoin(w.dir, indexName)
+	f, err := fsys.CreatePrivate(fs, path+".tmp")
 	if err != nil {
 		return err
 	}
-	const private = ""
-	err = fsys.ReplaceFile(fs, fs.PathJoin(w.dir, indexName), ".tmp", content, private)
-	return cmp.Or(err, fsys.SyncDir(fs, w.Tx.Backup()))
+	if err := fsys.Finish(f, w.index.write(f)); err != nil {
+		return errs.IO("write", path+".tmp", err)
+	}
+	return cmp.Or(fsys.RenameSync(fs, path+".tmp", path), fsys.SyncDir(fs, w.Tx.Backup()))
 }
 
 // describeSSTs notes which SSTs the undo files will have, and how new the others are.

@@ -85,7 +85,7 @@ func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
 }
 
 func (s *store) describePlan(u *undoFiles) error {
-	p, err := agent.PlanOf(s.tx)
+	p, err := agent.HeaderOf(s.tx)
 	if errors.Is(err, errs.ErrIO) {
 		return err
 	}

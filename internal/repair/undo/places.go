@@ -48,7 +48,7 @@ func (d *groupDir) otherPlaces() (places []string) {
 // the backup has no readable list of them.
 func recordedStores(t *journal.Tx) []string {
 	var r anyRecord
-	if err := t.Short().Plan(&r); err != nil || r.Preview == nil {
+	if err := t.Plan(&r); err != nil || r.Preview == nil {
 		return nil
 	}
 	return slices.DeleteFunc(r.Preview.Dirs,

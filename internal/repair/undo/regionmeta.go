@@ -27,7 +27,7 @@ func pdDirsOf(t *journal.Tx, notes *[]string) []string {
 	r := new(agent.Result)
 	// Without a readable result, no directory is known. If the result was never written, PD has
 	// no backup: a repair moves region-meta only after it has written all results.
-	if t.Short().Result(r) != nil {
+	if t.Result(r) != nil {
 		return nil
 	}
 	if isCopy, _ := t.IsCopy(); isCopy && len(r.PDDirs) > 0 {

@@ -1,6 +1,8 @@
 package undo
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"maps"
@@ -36,36 +38,40 @@ func ReadResults(fs fsys.FS, path string, p *plan.Plan) ([]*agent.Result, error)
 		return nil, errs.IO("open", path, err)
 	}
 	if st.IsDir() {
-		r, err := agent.ResultIn(fs, path, p, func(file string, r *agent.Result) error {
-			return SkimResult(fs, file, r)
-		})
+		r, err := agent.ResultIn(fs, path, p)
 		if r == nil {
 			return nil, err
 		}
-		return []*agent.Result{r}, err
+		r.Lines = nil
+		return []*agent.Result{r}, nil
 	}
-	var out []*agent.Result
-	err = skimFile(fs, path, resultFile, func(s *skimmer) error {
-		for s.decoder.More() {
-			if len(out) == maxResults {
-				return fmt.Errorf("the file has more than %d results", maxResults)
-			}
-			r := new(agent.Result)
-			if err := s.decodeResult(r); err != nil {
-				return err
-			}
-			out = append(out, r)
-		}
-		// More is false at an error, too.
-		if _, err := s.decoder.Token(); err != io.EOF {
-			return err
-		}
-		return nil
-	})
+	text, err := fsys.ReadJSONText(fs, path, commit.MaxResultFile)
 	if err != nil {
 		return nil, err
 	}
-	return out, nil
+	results, err := decodeResults(text)
+	if err != nil {
+		return nil, commit.NotOurs(path, "result", err)
+	}
+	return results, nil
+}
+
+func decodeResults(text []byte) (all []*agent.Result, _ error) {
+	for d := json.NewDecoder(bytes.NewReader(text)); ; {
+		r, start := new(agent.Result), d.InputOffset()
+		switch err := d.Decode(r); {
+		case err == io.EOF:
+			return all, nil
+		case err != nil:
+			// WithLine looks at one value, so it gets newlines in place of the earlier ones.
+			earlier := bytes.Repeat([]byte("\n"), bytes.Count(text[:start], []byte("\n")))
+			return nil, fsys.WithLine(append(earlier, text[start:]...), err)
+		case len(all) == maxResults:
+			return nil, fmt.Errorf("the file has more than %d results", maxResults)
+		}
+		r.Lines = nil
+		all = append(all, r)
+	}
 }
 
 // Missing lists the stores of a plan that have no valid result, each with the reason.
@@ -191,7 +197,7 @@ func release(fs fsys.FS, dir string, o ReleaseOptions) (*Released, error) {
 			hint.Say("revert it on all stores: `status %D` prints the command", dir))
 	}
 	own := new(agent.Result)
-	if err := tx.Result(own); err != nil {
+	if err := tx.ResultWithLists(own); err != nil {
 		return nil, err
 	}
 	results := append([]*agent.Result{own}, slices.DeleteFunc(slices.Clone(o.Results),

@@ -121,6 +121,8 @@ type anyRecord struct {
 		Dirs    []string             `json:"repair_dirs"`
 		PDDirs  []string             `json:"pd_dirs"`
 	} `json:"preview"`
+	// PreviewRegions follow the header. Older releases have them in Preview.
+	PreviewRegions []agent.RegionResult `json:"preview_regions"`
 	// Lines are set by the commands that edit single regions, such as cut-tail.
 	Lines []agent.RegionResult `json:"lines"`
 }
@@ -129,12 +131,11 @@ type anyRecord struct {
 // mark is the panic_mark_file there, ours or TiKV's; nil if there is none. newer is the id of a
 // later repair that is in place, or "".
 //
-// It reads only the short forms of the plan and the result: see addLists.
+// It reads only the headers of the plan and the result: see addLists.
 //
 // It never fails. If a file of the backup is missing or unreadable, the fields from that file stay
 // empty.
 func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string) *Repair {
-	t = t.Short()
 	b := &Repair{
 		RepairID:   t.J.PlanID,
 		PlanID:     t.J.PlanID,
@@ -154,7 +155,7 @@ func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string)
 		b.before = record.Fingerprint
 	}
 	if t.J.State != "" {
-		b.Result = resultOf(t)
+		b.Result = resultOf(t, t.Result)
 		b.Ended = t.Ended()
 	}
 	switch t.J.State {
@@ -201,13 +202,14 @@ func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string)
 	return b
 }
 
-// resultOf returns the result of a repair; nil if it has none that can be read.
-func resultOf(t *journal.Tx) *agent.Result {
+// resultOf returns the result of a repair; nil if it has none that can be read. read is a method of
+// t.
+func resultOf(t *journal.Tx, read func(any) error) *agent.Result {
 	if t.J.Command == clean.Command {
 		return nil
 	}
 	res := new(agent.Result)
-	if err := t.Result(res); err != nil {
+	if err := read(res); err != nil {
 		return nil
 	}
 	res.RepairID, res.PlanID = t.J.PlanID, t.J.PlanID
@@ -220,10 +222,9 @@ func resultOf(t *journal.Tx) *agent.Result {
 // SetNext replaces the next step.
 func (b *Repair) SetNext(next hint.Message) { b.Advice, b.Next = next, next.String() }
 
-// planOf returns the plan for several stores that a repair belongs to, perhaps in its short form;
-// nil if there is none.
+// planOf returns the header of the plan that a repair belongs to; nil if there is none.
 func planOf(t *journal.Tx) *plan.Plan {
-	if p, err := agent.PlanOf(t.Short()); err == nil {
+	if p, err := agent.HeaderOf(t); err == nil {
 		return p
 	}
 	return nil
@@ -247,17 +248,17 @@ type Detail bool
 const (
 	// Brief leaves out what grows with the number of regions: Operations, and the lists in Result.
 	Brief Detail = false
-	// WithLists reads the entire plan and result.
+	// WithLists also reads the lists of this store.
 	WithLists Detail = true
 )
 
 // addLists fills b.Operations, and completes b.Result. Like describeBackup, it never fails.
 func (b *Repair) addLists(t *journal.Tx) {
 	if b.Result != nil {
-		b.Result = resultOf(t)
+		b.Result = resultOf(t, t.ResultWithLists)
 	}
 	var p anyRecord
-	if t.Plan(&p) != nil {
+	if t.PlanWithLists(&p) != nil {
 		p = anyRecord{}
 	}
 	const entireStore = 0 // in place of a region
@@ -270,7 +271,7 @@ func (b *Repair) addLists(t *journal.Tx) {
 		add(l.Region, l.Action)
 	}
 	if v := p.Preview; v != nil {
-		for _, r := range v.Regions {
+		for _, r := range slices.Concat(v.Regions, p.PreviewRegions) {
 			if r.Kind != "" {
 				add(r.Region, string(r.Kind))
 			}

@@ -389,7 +389,7 @@ func (l *directory) verifyUntouched(p *plan.Plan) error {
 // anything.
 func verifyUndone(fs fsys.FS, l *engine.Layout, t *journal.Tx, o Options) error {
 	var p commit.Record
-	if err := t.Short().Plan(&p); err != nil {
+	if err := t.Plan(&p); err != nil {
 		return err
 	}
 	differs := &errs.Error{Class: errs.ErrPartial, Op: "undo", Path: l.Dir,

@@ -2,19 +2,19 @@
 package status
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
-	"os"
-	"strings"
+	"errors"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
 // Next returns the next action for one directory, as --json has it.
@@ -25,9 +25,9 @@ func Next(fs fsys.FS, dir string) string {
 	return recommend.AfterRepair(state).CommandFirst().String()
 }
 
-// CheckShortForms fails unless the status of dir needs neither plan.json nor result.json, and is
-// the same as the status that these files give.
-func CheckShortForms(t testing.TB, fs fsys.FS, dir string) {
+// CheckHeaders fails unless the status of dir needs only the headers of plan.json and result.json,
+// and is the same as the status that the entire plan and result give.
+func CheckHeaders(t testing.TB, fs fsys.FS, dir string) {
 	t.Helper()
 	describe := func(fs fsys.FS) string {
 		at := rpc.NewLocal(dir)
@@ -42,20 +42,43 @@ func CheckShortForms(t testing.TB, fs fsys.FS, dir string) {
 		}
 		return string(text)
 	}
-	reads := fixtures.CountReads(fs)
-	if got, want := describe(reads), describe(withoutShortForms{fs}); got != want {
-		t.Errorf("%s: the short forms give\n%s\nand the entire files\n%s", dir, got, want)
+	onlyHeader := func(text []byte) []byte { return text[:bytes.IndexByte(text, '\n')+1] }
+	inOneLine := func(text []byte) []byte { // as older releases have written the files
+		var packed struct {
+			Plan []byte `json:"packed_plan"`
+		}
+		var members map[string]any
+		d := json.NewDecoder(bytes.NewReader(text))
+		d.UseNumber()
+		err := errors.Join(d.Decode(&members), json.Unmarshal(text, &packed))
+		if err == nil && packed.Plan != nil {
+			members["cluster_plan"], err = plan.DecodePlan(packed.Plan)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _ = json.Marshal(members)
+		return text
 	}
-	if n := reads.Of("plan.json") + reads.Of("result.json"); n > 0 {
-		t.Errorf("%s: %d bytes of the entire files were read", dir, n)
+	got, want := describe(editedFiles{fs, onlyHeader}), describe(editedFiles{fs, inOneLine})
+	if got != want {
+		t.Errorf("%s: the headers give\n%s\nand the entire files\n%s", dir, got, want)
 	}
 }
 
-type withoutShortForms struct{ fsys.FS }
+// editedFiles shows plan.json and result.json with another content.
+type editedFiles struct {
+	fsys.FS
+	edit func([]byte) []byte
+}
 
-func (fs withoutShortForms) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
-	if strings.HasSuffix(name, ".short") {
-		return nil, os.ErrNotExist
+func (fs editedFiles) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
+	if base := fs.PathBase(name); base != "plan.json" && base != "result.json" {
+		return fs.FS.Open(name, o...)
 	}
-	return fs.FS.Open(name, o...)
+	text, err := fsys.ReadFile(fs.FS, name, fsys.LargeFile)
+	if err != nil {
+		return nil, err
+	}
+	return vfs.NewMemFile(fs.edit(text)), nil
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -52,8 +51,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		if t.J.State == "" { // the repair never began
 			continue
 		}
-		resultFile := s.FS.PathJoin(t.Backup(), "result.json")
-		if err := undo.SkimResult(s.FS, resultFile, &res); err != nil {
+		if err := t.Result(&res); err != nil {
 			continue
 		}
 		// A rewind deletes timestamps that PD has given out. PD must not give them out again.
@@ -120,7 +118,7 @@ func destroyedPeers(t *journal.Tx, s *scan.Store) (peers []restart.DestroyedPeer
 	var res struct {
 		Lines []agent.RegionResult `json:"regions"`
 	}
-	_ = t.Result(&res) // readRepairs has read the file
+	_ = t.ResultWithLists(&res) // readRepairs has read the file
 	for _, l := range res.Lines {
 		p := restart.DestroyedPeer{Region: l.Region, Store: s.Ident.StoreID}
 		r, known := s.Region(l.Region)

@@ -9,8 +9,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -51,21 +52,21 @@ func Last(fs fsys.FS, dir string) (last LastRepair, err error) {
 		return LastRepair{}, err
 	}
 	fence, fenceErr := engine.ReadFence(fs, dir)
-	runs := runDetector{fs: fs}
+	runs := runDetector{}
 	var newestUndone LastRepair
 	for i, tx := range slices.Backward(edits) {
 		if tx.J.Command == "clean" { // it may follow any repair
 			continue
 		}
 		runs.stepBackTo(tx)
-		repair, ok := readClusterRepair(fs, tx, edits[:i])
+		repair, ok := readClusterRepair(tx, edits[:i])
 		if !ok {
 			continue
 		}
 		// After an undo, the store may still have the fence of the repair.
 		if tx.InPlace() || fence != nil && fence.Ours && fence.PlanID == tx.J.PlanID {
 			repair.InPlace = !runs.tikvHasRun
-			repair.ForbidsTiDB = repair.ForbidsTiDB || anyForbidsTiDB(fs, edits[:i])
+			repair.ForbidsTiDB = repair.ForbidsTiDB || anyForbidsTiDB(edits[:i])
 			return repair, nil
 		}
 		if newestUndone.ID == "" {
@@ -78,24 +79,24 @@ func Last(fs fsys.FS, dir string) (last LastRepair, err error) {
 }
 
 // anyForbidsTiDB tells whether one of some repairs is in place, and has lost TiDB's schema.
-func anyForbidsTiDB(fs fsys.FS, edits []*journal.Tx) bool {
+func anyForbidsTiDB(edits []*journal.Tx) bool {
 	return slices.ContainsFunc(edits, func(tx *journal.Tx) bool {
 		if !tx.InPlace() || tx.J.Command == "clean" {
 			return false
 		}
-		repair, _ := readClusterRepair(fs, tx, nil)
+		repair, _ := readClusterRepair(tx, nil)
 		return repair.ForbidsTiDB
 	})
 }
 
 // readClusterRepair reads the plan in the backup of an edit. It returns false if there is no
 // readable plan, or if the plan only mends one store.
-func readClusterRepair(fs fsys.FS, tx *journal.Tx, olderEdits []*journal.Tx) (LastRepair, bool) {
-	outline, err := undo.ReadOutline(fs, fs.PathJoin(tx.Backup(), "plan.json"))
-	if err != nil || outline.Mend != nil {
+func readClusterRepair(tx *journal.Tx, olderEdits []*journal.Tx) (LastRepair, bool) {
+	header, err := agent.HeaderOf(tx)
+	if err != nil || header.Mend != nil {
 		return LastRepair{}, false
 	}
-	repair := lastRepairOf(outline)
+	repair := lastRepairOf(header)
 	repair.ID = tx.J.PlanID
 	for _, older := range olderEdits {
 		repair.Earlier = append(repair.Earlier, older.J.PlanID)
@@ -105,11 +106,11 @@ func readClusterRepair(fs fsys.FS, tx *journal.Tx, olderEdits []*journal.Tx) (La
 
 // lastRepairOf returns the fields of LastRepair that follow from a plan. The address of a failed
 // store does not count as lost if a store of the plan has it, too.
-func lastRepairOf(p *undo.Outline) LastRepair {
+func lastRepairOf(p *plan.Plan) LastRepair {
 	r := LastRepair{Made: p.Made, LostNodes: p.LostNodes, FailedStores: p.FailedStores,
 		Highest:     slices.Max(append([]uint64{0}, p.FailedStores...)),
 		LivingNodes: p.LivingNodes, ClusterID: p.ClusterID, KeptUntil: p.ToTS,
-		ForbidsTiDB: summarize.Plan(p.Plan).ForbidsTiDB()}
+		ForbidsTiDB: summarize.Plan(p).ForbidsTiDB()}
 	if p.LivingNodes == nil && slices.Contains(p.Forced, new(problem.LivingStore).Name()) {
 		r.LivingNodes = p.LostNodes // an older release has not noted which ones
 	}

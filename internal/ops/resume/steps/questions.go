@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -113,12 +113,11 @@ func planFile(fs fsys.FS, dir, planID string) string {
 var limitPlan = agent.LimitPlanFile
 
 // Outline reads the plan in the backup of a repair on Stores[i]. It works while TiKV runs. It
-// copies the plan of another host into Temp: a plan is read more than once, and may not fit into
-// memory.
-func (d Dirs) Outline(ctx context.Context, i int, planID string) (*undo.Outline, error) {
+// copies the plan of another host into Temp.
+func (d Dirs) Outline(ctx context.Context, i int, planID string) (*plan.Plan, error) {
 	s := d.Stores[i]
 	if s.Host() == "" {
-		return undo.ReadOutline(d.FS, planFile(d.FS, s.Dir(), planID))
+		return agent.ReadOutline(d.FS, planFile(d.FS, s.Dir(), planID))
 	}
 	if err := d.FS.MkdirAll(d.Temp, 0o700); err != nil {
 		return nil, errs.IO("create directory", d.Temp, err)
@@ -132,5 +131,5 @@ func (d Dirs) Outline(ctx context.Context, i int, planID string) (*undo.Outline,
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, errs.IO("write", path, err)
 	}
-	return undo.ReadOutline(d.FS, path)
+	return agent.ReadOutline(d.FS, path)
 }

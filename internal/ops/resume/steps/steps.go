@@ -20,7 +20,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
-	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -63,7 +62,7 @@ func (d Dirs) ForPD(ctx context.Context) (*Restart, error) {
 //
 // Commands such as mend and tombstone edit a single store. If only such edits were made, Read sets
 // Input.Edited. The outline then has only the id of an edit and that of the cluster.
-func (d Dirs) Read(ctx context.Context) (restart.Input, *undo.Outline, error) {
+func (d Dirs) Read(ctx context.Context) (restart.Input, *plan.Plan, error) {
 	in := restart.Input{Stores: []restart.KeptStore{}, Location: d.Location, URL: d.URL}
 	all, dirs := make([]facts, len(d.Stores)), d.names()
 	err := rpc.Each(ctx, d.Stores, rpc.InTurn,
@@ -134,11 +133,11 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *undo.Outline, error) {
 	in.Backups = backupDirs(last.RepairDirs, in.Stores, dirs)
 	switch {
 	case repaired != nil:
-		in = plan.Repaired(in, repaired.Plan)
-		in.Loss = cmp.Or(d.Loss, summarize.Plan(repaired.Plan))
+		in = plan.Repaired(in, repaired)
+		in.Loss = cmp.Or(d.Loss, summarize.Plan(repaired))
 	case editID != "":
 		in.Edited, in.Loss = true, d.Loss
-		repaired = &undo.Outline{Plan: &plan.Plan{PlanID: editID, ClusterID: cluster}}
+		repaired = &plan.Plan{PlanID: editID, ClusterID: cluster}
 	default: // TiKV has run since the last repair
 		in.Loss = d.Loss.Permanent()
 	}
@@ -157,7 +156,7 @@ func (d Dirs) names() (dirs []string) {
 
 // readIntactOutline reads a plan from the first backup in which it is intact. It returns nil for an
 // empty id.
-func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o *undo.Outline,
+func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o *plan.Plan,
 	err error) {
 	if id == "" {
 		return nil, nil

@@ -26,7 +26,7 @@ func TestBadResults(t *testing.T) {
 	for _, c := range []struct{ content, want string }{
 		{"{\n\"store_id\": 1,\n\"problems\": [\n{},\n{x}]}", "line 5: invalid character 'x'"},
 		{"{\"store_id\": 1}\n}", "line 2: invalid character '}'"},
-		{"[{}]", "this is a list"},
+		{"[{}]", "cannot unmarshal array"},
 		{`{"problems":` + strings.Repeat("[", 20000), "exceeded max depth"},
 		{strings.Repeat("{}", maxResults+1), "more than 10000 results"},
 	} {
@@ -35,28 +35,18 @@ func TestBadResults(t *testing.T) {
 			t.Errorf("%.30q: %v, want %s", c.content, err, c.want)
 		}
 	}
-	long := fileWith(t, `{"state":"`+strings.Repeat("x", 2<<20)+`"}`)
-	for kind, want := range map[jsonFile]string{
-		{"result", 1 << 20, 4 << 20}: "at most 1 MiB",
-		{"result", 4 << 20, 1 << 20}: "a value has more than 1 MiB",
-	} {
-		err := skimFile(long, "f", kind,
-			func(s *skimmer) error { return s.decodeResult(new(agent.Result)) })
-		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: %v, want %s", kind, err, want)
-		}
-	}
 }
 
 // Any file is read or refused with a cause, and a result is read as encoding/json reads it.
 func FuzzSuppliedJSON(f *testing.F) {
 	f.Add(`{"store_id":4,"regions":[{}],"region_hashes":{"2":{"rows":1}}}`)
 	f.Add("\ufeff" + `{"format":2,"plan_id":"p","stores":[{"actions":[{},1]}],"hash":""}`)
+	f.Add(`{"cluster_plan":{"format":3,"plan_id":"p","excerpt_of":"a"},"packed_plan":"KLUv/Q=="}`)
 	f.Fuzz(func(t *testing.T, content string) {
 		fs := fileWith(t, content)
 		results, errResults := ReadResults(fs, "f", nil)
 		_, errPlan := agent.ReadPlan(fs, "f")
-		_, errOutline := ReadOutline(fs, "f")
+		_, errOutline := agent.ReadOutline(fs, "f")
 		for _, err := range []error{errResults, errPlan, errOutline} {
 			if err != nil && !errors.As(err, new(*errs.Error)) {
 				t.Errorf("an error without a class: %v", err)
