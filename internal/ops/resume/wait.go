@@ -40,9 +40,10 @@ const (
 // wait calls w.check until nothing is left, and shows the progress. It has no total time limit. It
 // gives up only after errors, or if the count has not reached a new low for too long.
 //
-// The pause between the checks doubles from firstPoll to pollEvery. After a slow check, the pause
-// is four times as long as the check, up to slowestPoll. So a cluster with many regions is asked
-// less often.
+// Most waits prolong the outage, so a pause is only a twentieth of the time so far, from firstPoll
+// to pollEvery. After errors, it doubles. If checks are slow, it is four times as long as a check,
+// up to slowestPoll. So a cluster with many regions is asked less often. One slow check does not
+// count: a starting PD holds a request until it has a leader.
 func (r *run) wait(ctx context.Context, w waitCondition) error {
 	var display *progress.Phase
 	const noCountYet = -1
@@ -50,7 +51,8 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 	lastProgress := r.Now()   // when that count was reached
 	explainAt := explainAfter // the time without progress after which the next explanation comes
 	failures := 0             // in a row
-	for interval := firstPoll; ; interval = min(2*interval, pollEvery) {
+	var lastTook time.Duration
+	for since := r.Now(); ; {
 		began := r.Now()
 		left, err := w.check(ctx)
 		switch {
@@ -68,9 +70,10 @@ func (r *run) wait(ctx context.Context, w waitCondition) error {
 			display = progress.Begin(r.fs, w.what)
 			defer display.End()
 		}
-		now, pause := r.Now(), interval
-		if err == nil {
-			pause = min(max(interval, 4*now.Sub(began)), slowestPoll)
+		now := r.Now()
+		pause := min(max(now.Sub(since)/20, firstPoll<<failures), pollEvery)
+		if took := now.Sub(began); err == nil {
+			pause, lastTook = min(max(pause, 4*min(took, lastTook)), slowestPoll), took
 		}
 		firstCount := fewestLeft < 0
 		if err == nil && (firstCount || left < fewestLeft) {

@@ -43,9 +43,27 @@ func TestSlowPolls(t *testing.T) {
 	if err := f.wait(t.Context(), waitCondition{check: func(context.Context) (int, error) {
 		f.slept += 10 * time.Second
 		polls++
-		return 4 - polls, nil
-	}}); err != nil || f.slept != (4*10+3*40)*time.Second {
-		t.Errorf("4 polls in %s, %v", f.slept, err)
+		return 5 - polls, nil
+	}}); err != nil || f.slept.Truncate(time.Second) != (5*10+3*40)*time.Second {
+		t.Errorf("5 polls in %s, %v", f.slept, err)
+	}
+}
+
+// A wait ends soon after its condition holds. That is also so if one answer took long: a starting
+// PD accepts a request, and answers it only after its election.
+func TestWaitEndsSoon(t *testing.T) {
+	for _, stall := range []time.Duration{0, 4 * time.Second} {
+		for ready := stall + time.Millisecond; ready < time.Minute; ready += 370 * time.Millisecond {
+			f := newFake(t)
+			err := f.wait(t.Context(), waitCondition{explain: func() string { return "" },
+				check: func(context.Context) (int, error) {
+					f.slept = max(f.slept, stall)
+					return replicastate.Btoi(f.slept < ready), nil
+				}})
+			if err != nil || f.slept > ready+min(max(ready/20, 50*time.Millisecond), time.Second) {
+				t.Fatalf("ready at %s, and the wait ends at %s: %v", ready, f.slept, err)
+			}
+		}
 	}
 }
 
