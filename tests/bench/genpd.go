@@ -41,6 +41,7 @@ func pdRecords(stores int) map[string][]byte {
 	number := func(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }
 	nanoseconds := func(t time.Time) []byte { return number(uint64(t.UnixNano())) }
 	root := fmt.Sprintf("/pd/%d/", uint64(clusterID))
+	cluster := &metapb.Cluster{Id: clusterID, MaxPeerCount: uint32(stores)}
 	all := map[string][]byte{"/pd/cluster_id": number(clusterID)}
 	for key, value := range map[string][]byte{
 		"alloc_id":      number(1_000_000),
@@ -48,7 +49,7 @@ func pdRecords(stores int) map[string][]byte {
 		"gc/safe_point": fmt.Appendf(nil, "%x", uint64(safePoint)),
 		"leader": marshal(&pdpb.Member{Name: "pd", MemberId: pdMember,
 			PeerUrls: []string{pdPeerURL}, ClientUrls: []string{"http://" + pdAddress}}),
-		"raft":                            marshal(&metapb.Cluster{Id: clusterID, MaxPeerCount: uint32(stores)}),
+		"raft":                            marshal(cluster),
 		"raft/min_resolved_ts":            fmt.Appendf(nil, "%x", uint64(ago(10*time.Second))),
 		"raft/status/raft_bootstrap_time": nanoseconds(longAgo.Time().Add(-time.Hour)),
 		"timestamp":                       nanoseconds(outageTime.Add(3 * time.Second)),

@@ -181,7 +181,8 @@ func newGrower(db *rocks.DB) (*grower, error) {
 
 // table writes records, which must be sorted, to a new table.
 func (g *grower) table(cf string, level int, seq uint64, records []Record) error {
-	meta, err := g.writeTable(g.options(g.next, cf), ikey.Key{Seq: seq, Kind: ikey.KindPut}, records)
+	like := ikey.Key{Seq: seq, Kind: ikey.KindPut}
+	meta, err := g.writeTable(g.options(g.next, cf), like, records)
 	g.change.Add = append(g.change.Add, rocks.Added{CF: cf, Level: level, Meta: meta})
 	g.change.LastSeq = max(g.change.LastSeq, seq)
 	g.next++

@@ -53,7 +53,7 @@ func TestSlowPolls(t *testing.T) {
 // PD accepts a request, and answers it only after its election.
 func TestWaitEndsSoon(t *testing.T) {
 	for _, stall := range []time.Duration{0, 4 * time.Second} {
-		for ready := stall + time.Millisecond; ready < time.Minute; ready += 370 * time.Millisecond {
+		for ready := stall + time.Millisecond; ready < time.Minute; ready += time.Second / 3 {
 			f := newFake(t)
 			err := f.wait(t.Context(), waitCondition{explain: func() string { return "" },
 				check: func(context.Context) (int, error) {
