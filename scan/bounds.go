@@ -36,6 +36,15 @@ func (b *TimeBounds) Of(number uint64) TimeBound {
 	return TimeBound{mvcc.TS(h.Min), mvcc.TS(h.Max), h.Trust, h.Created, int64(h.Rows)}
 }
 
+// LastFlush estimates when the store last got a write, without reading an SST. It is the time at
+// which the newest SST of the write column family was written. It is 0 with RocksDB 6.4.
+func (s *Store) LastFlush() (last mvcc.TS) {
+	for _, f := range s.DB.CF(CFWrite).Files() {
+		last = max(last, mvcc.FromTime(f.Created(), false))
+	}
+	return last
+}
+
 // boundProps are the SST properties that boundOf decodes.
 var boundProps = slices.Concat(mvcc.PropTSNames[:],
 	[]string{"rocksdb.file.creation.time", mvcc.PropNumRows, mvcc.PropNumPuts,

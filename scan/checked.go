@@ -100,9 +100,9 @@ func (s *Store) Unchecked() []keyrange.Span {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	changed := c.seen.advance(&c.doubts, s)
-	if changed {
-		c.spans = c.doubts.Spans()
+	if now := s.viewPosition(); now != c.seen {
+		c.seen.addChanges(&c.doubts, s, anyRecord)
+		c.seen, c.spans = now, c.doubts.Spans()
 	}
 	return c.spans
 }
@@ -116,30 +116,33 @@ type viewPosition struct {
 
 func (s *Store) viewPosition() viewPosition { return viewPosition{s.DB.LastSeq, len(s.DB.Gaps())} }
 
-// advance moves c to the present, and adds the rows that have changed meanwhile to a set. It
-// returns false if nothing has changed.
-func (c *viewPosition) advance(rows *RowSet, s *Store) bool {
+// recordFilter selects records by their column family and their key.
+type recordFilter func(cf string, key []byte) bool
+
+func anyRecord(string, []byte) bool { return true }
+
+// addChanges adds the rows to a set in which a wanted record may have changed since c.
+func (c viewPosition) addChanges(rows *RowSet, s *Store, wanted recordFilter) {
 	gaps := s.DB.GapsSince(c.gaps)
 	if len(gaps) == 0 && c.lastSeq == s.DB.LastSeq {
-		return false
+		return
 	}
 	for _, g := range gaps {
 		rows.Add(g.First, g.Last)
 	}
 	for _, cf := range []string{CFDefault, CFLock, CFWrite} {
 		for _, chunk := range s.DB.CF(cf).Log().Chunks() {
-			if err := c.addNewer(rows, chunk); err != nil {
+			if err := c.addNewer(rows, cf, chunk, wanted); err != nil {
 				// Count all rows as changed. The caller meets the error when it reads them.
 				rows.add(keyrange.Span{})
 			}
 		}
 	}
-	*c = viewPosition{s.DB.LastSeq, c.gaps + len(gaps)}
-	return true
 }
 
 // addNewer adds the rows that overlays have changed in a chunk of the logs.
-func (c *viewPosition) addNewer(rows *RowSet, chunk *rocks.LogChunk) error {
+func (c viewPosition) addNewer(rows *RowSet, cf string, chunk *rocks.LogChunk,
+	wanted recordFilter) error {
 	if in := chunk.Ingested(); in != nil {
 		if in.Meta.LargestSeq > c.lastSeq {
 			rows.Add(in.Meta.Smallest.User, in.Meta.Largest.User)
@@ -156,7 +159,7 @@ func (c *viewPosition) addNewer(rows *RowSet, chunk *rocks.LogChunk) error {
 	}
 	it := chunk.Iter()
 	for ok := it.First(); ok; ok = it.Next() {
-		if k := it.Key(); k.Seq > c.lastSeq {
+		if k := it.Key(); k.Seq > c.lastSeq && wanted(cf, k.User) {
 			rows.Add(k.User, k.User)
 		}
 	}

@@ -3,7 +3,10 @@ package scan
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
+	"slices"
+	"sync"
 
 	"github.com/zeebo/xxh3"
 
@@ -14,79 +17,106 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// An edit moves the records of the write-ahead logs into new SSTs, and a rewind replaces all files
-// of the lock column family. On a busy store, that concerns nearly each replica. To show that no
-// record was lost on the way, it is enough to hash the moved records before and after the edit. A
-// replica keeps its Sum if these hashes are equal, and if no other SST of its range was removed.
+// An edit moves the records of the write-ahead logs into new SSTs. A rewind also replaces the SSTs
+// with newer versions, and all files of the lock column family. On a busy store, that concerns
+// nearly each replica. To show that no record was lost on the way, it is enough to hash the moved
+// records before and after the edit. Old and recent records, as Sums defines them, get separate
+// hashes. A replica keeps each share of its Sum for which the hashes are equal.
 
 // movedRecords has the hashes of some records that an edit may move or delete.
 type movedRecords struct {
 	// regions are those from before the edit.
 	regions RegionFinder
-	// hashes adds up the hashes of the records, by region id.
-	hashes map[uint64]uint64
+	isOld   recordFilter
+	// old and recent add up the hashes of the records, by region id.
+	old, recent map[uint64]uint64
 	// unsure are the rows for which equal hashes prove nothing.
 	unsure RowSet
+	// ssts has the numbers of the hashed SSTs, locks aside.
+	ssts map[uint64]bool
 	// err is the first error of reading.
 	err error
 }
 
-// hashBeforeEdit hashes the locks and the write-ahead logs. It returns nil if no sums are cached.
-func (s *Store) hashBeforeEdit() *movedRecords {
-	if s.DB == nil || s.Sums() == nil {
+func newMovedRecords(regions RegionFinder, isOld recordFilter) *movedRecords {
+	return &movedRecords{regions: regions, isOld: isOld, old: map[uint64]uint64{},
+		recent: map[uint64]uint64{}, ssts: map[uint64]bool{}}
+}
+
+// hashBeforeEdit hashes the locks, the write-ahead logs, and the replaced SSTs that are intact. It
+// returns nil if no sums are cached.
+func (s *Store) hashBeforeEdit(replaced []uint64) *movedRecords {
+	sums := s.Sums()
+	if sums == nil {
 		return nil
 	}
-	m := &movedRecords{regions: s.RegionFinder(), hashes: map[uint64]uint64{}}
+	// After the edit, the same applied index may stand for other entries.
+	if sums.applied = nil; sums.Len() == 0 {
+		return nil
+	}
+	m := newMovedRecords(s.RegionFinder(), sums.isOld)
 	m.addOverlaps()
 	m.addLocks(s.DB)
+	replaced = slices.Sorted(slices.Values(replaced))
 	for _, name := range []string{CFWrite, CFDefault} {
-		m.addRecords(s.DB.CF(name), nil)
+		cf := s.DB.CF(name)
+		for _, f := range cf.Files() {
+			_, isReplaced := slices.BinarySearch(replaced, f.Number)
+			if isReplaced && cf.GapIn(f.Smallest.User, f.Largest.User) == nil {
+				m.ssts[f.Number] = true
+			}
+		}
+		m.addRecords(s, cf)
 	}
 	return m
 }
 
-// forgetChanged forgets the sums of the replicas that an edit may have changed. before and oldDB
-// are from before the edit.
+// forgetChanged notes the changes that an edit may have made in Sums. before and oldDB are from
+// before the edit.
 func (s *Store) forgetChanged(before *movedRecords, oldDB *rocks.DB) {
 	if before == nil || s.DB == nil {
 		return
 	}
-	after := &movedRecords{regions: before.regions, hashes: map[uint64]uint64{},
-		unsure: before.unsure, err: before.err}
+	after := newMovedRecords(before.regions, before.isOld)
+	after.unsure = before.unsure
 	after.addLocks(s.DB)
 	for _, name := range []string{CFWrite, CFDefault} {
 		cf, old := s.DB.CF(name), oldDB.CF(name)
-		after.addRecords(cf, filesOnlyIn(cf, old))
+		for _, f := range filesOnlyIn(cf, old) {
+			after.ssts[f.Number] = true
+		}
+		after.addRecords(s, cf)
 		for _, f := range filesOnlyIn(old, cf) {
-			after.unsure.Add(f.Smallest.User, f.Largest.User)
+			if !before.ssts[f.Number] {
+				after.unsure.Add(f.Smallest.User, f.Largest.User)
+			}
 		}
 	}
-	unchanged := map[replicaAt]bool{} // without the index
+	sums, kept := s.options.Sums, map[replicaRange]knownSum{}
 	for r := range before.regions.Regions() {
-		at := replicaAtAppliedIndex(*r)
-		at.index = 0
-		unchanged[at] = after.err == nil && before.hashes[r.ID] == after.hashes[r.ID]
+		known, ok := sums.known[rangeOf(r)]
+		if ok && before.err == nil && after.err == nil && before.old[r.ID] == after.old[r.ID] {
+			known.isOutdated = known.isOutdated || before.recent[r.ID] != after.recent[r.ID]
+			kept[rangeOf(r)] = known
+		}
 	}
-	s.options.Sums.forgetIn(after.unsure.Spans())
-	s.options.Sums.forget(func(at replicaAt) bool {
-		at.index = 0
-		return !unchanged[at]
-	})
+	sums.known = kept
+	sums.forget(changedRows{old: after.unsure.Spans()})
 }
 
 // HashRewound hashes the records that a rewind to t deletes: the locks, and the commits after t.
 // The result has the live replicas with such records, by region id. It reads no SST of older
 // versions.
 func (s *Store) HashRewound(t mvcc.TS) (map[uint64]uint64, error) {
-	m := &movedRecords{regions: s.RegionFinder(), hashes: map[uint64]uint64{}}
+	m := newMovedRecords(s.RegionFinder(), anyRecord)
 	m.addLocks(s.DB)
 	err := s.EachVersion(t, mvcc.MaxTS, func(v *Version) {
 		if v.Commits() { // one store may have compacted a deleted rollback away
-			m.add(v.Key, nil, uint64(v.TS))
+			m.add(CFWrite, v.Key, nil, uint64(v.TS))
 		}
 	})
-	delete(m.hashes, 0) // no replica has these keys
-	return m.hashes, cmp.Or(err, m.err)
+	delete(m.old, 0) // no replica has these keys
+	return m.old, cmp.Or(err, m.err)
 }
 
 // addOverlaps makes a replica unsure that reaches into the next one. The finder would not know for
@@ -110,41 +140,63 @@ func (m *movedRecords) addLocks(db *rocks.DB) {
 		return
 	}
 	for ok := locks.First(); ok; ok = locks.Next() {
-		m.add(locks.User(), locks.Value(), 0)
+		m.add(CFLock, locks.User(), locks.Value(), 0)
 	}
 	m.noteError(locks.Close())
 }
 
-// addRecords hashes the newest record of each key in the write-ahead logs and in some SSTs. Its
+// addRecords hashes the newest record of each key in the write-ahead logs and in m.ssts. Its
 // sequence number counts, because it decides whether the record hides those of other SSTs.
-func (m *movedRecords) addRecords(cf *rocks.CF, files []*manifest.FileMeta) {
-	sources := []ikey.Iter{cf.Log().Iter()}
+func (m *movedRecords) addRecords(s *Store, cf *rocks.CF) {
 	m.addRangeTombstones(cf.Log().RangeDels())
-	for _, f := range files {
-		table, done, err := cf.Table(f)
-		if err != nil {
-			m.noteError(err)
+	others := map[uint64]bool{}
+	for _, f := range cf.Files() {
+		if !m.ssts[f.Number] {
+			others[f.Number] = true
 			continue
 		}
-		defer func() { m.noteError(done()) }()
-		tombstones, err := rocks.TableRangeDels(table, f)
-		m.noteError(err)
-		m.addRangeTombstones(tombstones)
-		sources = append(sources, table.NewIter())
-	}
-	records := rocks.Merge(sources...)
-	var last []byte
-	for ok := records.First(); ok; ok = records.Next() {
-		if k := records.Key(); !bytes.Equal(k.User, last) {
-			last = append(last[:0], k.User...)
-			m.add(k.User, records.Value(), k.Seq<<8|uint64(k.Kind))
+		table, done, err := cf.Table(f.FileMeta)
+		if err != nil {
+			m.noteError(err)
+			return
 		}
+		tombstones, err := rocks.TableRangeDels(table, f.FileMeta)
+		m.noteError(errors.Join(err, done()))
+		m.addRangeTombstones(tombstones)
 	}
-	m.noteError(errors.Join(records.Err(), records.Close()))
+	var mu sync.Mutex
+	m.noteError(s.eachGroup(context.Background(), slices.Collect(m.regions.Regions()),
+		func(_ context.Context, _ []*Region, keys Span) error {
+			records, err := cf.NewPassWithout(others, keys.Start, keys.End, nil)
+			if err != nil {
+				return err
+			}
+			part := newMovedRecords(m.regions, m.isOld)
+			for last := []byte(nil); records.Valid(); records.Next() {
+				if key := records.User(); !bytes.Equal(key, last) {
+					last = append(last[:0], key...)
+					part.add(cf.Meta.Name, key, records.Value(),
+						records.Seq()<<8|uint64(records.Kind()))
+				}
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			for id, hash := range part.old {
+				m.old[id] += hash
+			}
+			for id, hash := range part.recent {
+				m.recent[id] += hash
+			}
+			return errors.Join(records.Err(), records.Close())
+		}))
 }
 
-func (m *movedRecords) add(key, value []byte, seed uint64) {
-	m.hashes[m.regions.ID(key)] += xxh3.HashSeed(value, xxh3.HashSeed(key, seed))
+func (m *movedRecords) add(cf string, key, value []byte, seed uint64) {
+	hashes := m.recent
+	if m.isOld(cf, key) {
+		hashes = m.old
+	}
+	hashes[m.regions.ID(key)] += xxh3.HashSeed(value, xxh3.HashSeed(key, seed))
 }
 
 func (m *movedRecords) addRangeTombstones(tombstones []ikey.RangeDel) {

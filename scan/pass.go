@@ -147,7 +147,7 @@ func (s *Store) takePassedSums() {
 	if p.Rule == nil {
 		return
 	}
-	s.options.Sums.forget(func(replicaAt) bool { return true }) // all: they are of another view
+	clear(s.options.Sums.known) // they are of another view
 	for _, region := range s.Regions {
 		if r, found := p.Replicas[region.ID]; found {
 			s.options.Sums.Keep(region, *p.Rule, r.Sum)

@@ -33,6 +33,19 @@ func (p *RowProbe) Exists(row []byte) (bool, error) {
 // nil unless it is a Put, and is valid until the next call. If damage may hide another version,
 // errs.Unreadable is true for the error.
 func (p *RowProbe) Find(row []byte) (commit mvcc.TS, record []byte, err error) {
+	if p.store.lookups == nil {
+		return p.read(row)
+	}
+	if r, ok := p.store.recall(CFWrite, mvcc.AppendTS(bytes.Clone(row), p.at)); ok {
+		return r.commit, r.value, nil
+	}
+	if commit, record, err = p.read(row); err == nil {
+		p.store.RememberVersion(row, p.at, commit, record)
+	}
+	return commit, record, err
+}
+
+func (p *RowProbe) read(row []byte) (commit mvcc.TS, record []byte, err error) {
 	// After a lookup without an error, the stream has passed only records up to that row.
 	isAhead := p.writes != nil && p.writes.Err() == nil && bytes.Compare(row, p.first) > 0
 	p.first = mvcc.AppendTS(append(p.first[:0], row...), p.at)

@@ -167,6 +167,8 @@ type Store struct {
 	rowCheck *rowCheck
 	// inSavepoint is true from Savepoint until its rollback.
 	inSavepoint bool
+	// lookups is nil before RememberLookups.
+	lookups *lookups
 
 	// boundsMu guards two caches by column family. TimeBounds fills bounds, and newestInLog fills
 	// newestLogged. Reopen empties both.
@@ -280,7 +282,7 @@ func (s *Store) open() error {
 	// Sums caches the checksums of replicas until their rows change. Track changes from here on,
 	// and begin with the checksums of an earlier pass (Options.Pass), if it has any.
 	if s.options.Sums != nil {
-		s.options.Sums.seen = s.viewPosition()
+		s.trackSums()
 		s.takePassedSums()
 	}
 	return s.recoverLostIdent()
@@ -345,9 +347,10 @@ func (s *Store) FailAtDamage() (err error) {
 	return err
 }
 
-// Reopen reads the store again after an edit. It keeps the file locks the entire time.
-func (s *Store) Reopen() error {
-	moved := s.hashBeforeEdit()
+// Reopen reads the store again after an edit. It keeps the file locks the entire time. replaced
+// are the numbers of the SSTs that the edit has removed. They only help to keep cached sums.
+func (s *Store) Reopen(replaced ...uint64) error {
+	moved := s.hashBeforeEdit(replaced)
 	if err := s.closeParts(); err != nil {
 		return err
 	}
@@ -359,7 +362,7 @@ func (s *Store) Reopen() error {
 	s.Regions = slices.Grow([]Region(nil), len(s.Regions))
 	s.bounds, s.newestLogged, s.entryDamage, s.Superseded = nil, nil, nil, nil
 	s.Tablets, s.addedDamage, s.Restored, s.IdentLost = nil, nil, nil, false
-	s.Unlisted, s.unlistedRead, s.rowCheck = nil, false, nil
+	s.Unlisted, s.unlistedRead, s.rowCheck, s.lookups = nil, false, nil, nil
 	s.txnChunks.Clear()
 	if err := s.open(); err != nil {
 		return err

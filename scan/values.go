@@ -23,6 +23,16 @@ func (s *Store) Values(upper []byte) *Values { return &Values{s: s, upper: upper
 //
 // An absent key is no error, unless known damage may hide it: then GapAt returns that damage.
 func (v *Values) Get(key []byte) (value []byte, found bool, err error) {
+	if r, ok := v.s.recall(CFDefault, key); ok {
+		return r.value, true, nil
+	}
+	if value, found, err = v.read(key); found {
+		v.s.remember(CFDefault, key, lookupResult{value: value})
+	}
+	return value, found, err
+}
+
+func (v *Values) read(key []byte) (value []byte, found bool, err error) {
 	if v.stream == nil {
 		if v.stream, err = v.s.DB.CF(CFDefault).NewStream(key, v.upper, nil); err != nil {
 			return nil, false, err

@@ -174,6 +174,7 @@ func (d *driver) job(s rpc.Client) agent.Job {
 		StoreID:   o.StoreID,
 		ClusterID: o.ClusterID,
 		Failed:    o.Plan.FailedStores,
+		T:         o.Plan.ToTS,
 		Rewinds:   o.Plan.ToTS != 0 || o.Plan.Consistent,
 		Reading:   d.mode.reading,
 		AtOnce:    min(d.storesAtOnce(), storesOnHost),
@@ -191,7 +192,7 @@ func (d *driver) job(s rpc.Client) agent.Job {
 		j.Threads = o.Threads
 	}
 	// If the replicas will be compared, the store computes their checksums while it reads its rows.
-	if len(d.stores) > 1 && d.mode.comparesAllRows {
+	if len(d.stores) > 1 && (d.mode.comparesAllRows || j.Rewinds) {
 		j.Sums = new(d.compareOptions(o.Plan.ToTS).Rule())
 	}
 	return j

@@ -119,7 +119,7 @@ func (w *shard) checkLock() {
 		w.hasBadRecord = true
 		return
 	}
-	sum := w.sum.addKept(noTimestamp, value)
+	sum := w.sum.addLock(value)
 	locks, _, err := mvcc.ParseLocks(value)
 	if err != nil {
 		w.hasBadRecord = true
@@ -149,7 +149,7 @@ func (w *shard) checkWrite(commit mvcc.TS) {
 	write, err := mvcc.PeekWrite(value)
 	if err != nil {
 		w.hasBadRecord = true
-		w.sum.addKept(commit, value)
+		w.sum.addVersion(commit, undecodable, value)
 		w.reportBadRecord(scan.CFWrite, w.writes.User(), err)
 		return
 	}
@@ -193,29 +193,21 @@ func startFitsCommit(writeType byte, start, commit mvcc.TS) bool {
 // checkLongValue checks that a lock or a version refers to the long value at the cursor.
 func (w *shard) checkLongValue(start mvcc.TS) {
 	w.counts.Values++
-	needed, isNeeded := w.takeNeeded(start)
-	hasOwner := isNeeded || slices.Contains(w.optionalValues, start)
+	// Several elements can match: a stale lock needs the same value as its version.
+	matches := func(value neededValue) bool { return value.start == start }
+	hasOwner := slices.ContainsFunc(w.needed, matches) || slices.Contains(w.optionalValues, start)
 	if !hasOwner && !w.hasBadRecord { // a bad record may be the owner
 		w.addProblem(&problem.OrphanRow{Store: w.checker.storeID(), Key: w.userKeyHex(),
 			StartTS: start, SafePoint: w.checker.options.SafePoint})
 	}
 	w.reportMissingNewerThan(start)
-	if value, ok := w.readValue(scan.CFDefault, w.defaults); ok {
-		w.sum.add(needed.sum, ^start, value) // inverted, so that it hashes unlike a write record
+	value, ok := w.readValue(scan.CFDefault, w.defaults)
+	for _, needed := range w.needed {
+		if ok && matches(needed) {
+			w.sum.add(needed.sum, ^start, value) // inverted, so that it hashes unlike a write record
+		}
 	}
-}
-
-// takeNeeded removes the value with this start_ts from k.needed, and returns it.
-func (k *keyState) takeNeeded(start mvcc.TS) (neededValue, bool) {
-	matches := func(value neededValue) bool { return value.start == start }
-	i := slices.IndexFunc(k.needed, matches)
-	if i < 0 {
-		return neededValue{}, false
-	}
-	first := k.needed[i]
-	// Several elements can match: a stale lock needs the same value as its version.
-	k.needed = slices.DeleteFunc(k.needed, matches)
-	return first, true
+	w.needed = slices.DeleteFunc(w.needed, matches)
 }
 
 // reportMissingNewerThan reports and forgets the needed values that are newer than start. Values

@@ -24,7 +24,11 @@ import (
 // Records and earlier calls, so only the other replicas are read.
 func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 	replicas []scan.Region, meter *scan.Meter) ([]scan.Sum, error) {
-	known, out := s.Sums(), make([]scan.Sum, len(replicas))
+	known, err := s.RenewSums(ctx, rule, (&scan.Store{Regions: replicas}).LiveRegions())
+	if err != nil {
+		return nil, err
+	}
+	out := make([]scan.Sum, len(replicas))
 	var unknown []scan.Region
 	indexOf := map[uint64]int{} // position in out, by region id
 	for i, r := range replicas {
@@ -72,13 +76,14 @@ func Sums(ctx context.Context, s *scan.Store, threads int, rule scan.SumRule,
 
 // enableSums makes the shards add up the records of some regions, which are sorted by start key.
 func (c *checker) enableSums(rule scan.SumRule, regions []scan.Region) {
-	c.summing = &summing{rule, scan.FinderOf(regions)}
+	c.summing = &summing{rule, scan.FinderOf(regions), c.store.Sums().Border()}
 }
 
 // summing says which regions get a sum, and by which rule. All shards share it.
 type summing struct {
 	scan.SumRule
 	regions scan.RegionFinder
+	border  mvcc.TS // of scan.Sums
 }
 
 // sumsOf adds up the sums of the shards, by region id. A region can span several shards.
@@ -88,6 +93,7 @@ func sumsOf(shards []*shard) map[uint64]scan.Sum {
 		for id, part := range w.sum.sums {
 			sum := out[id]
 			sum.Add(*part)
+			sum.Kept += part.Recent // a shard keeps these two apart
 			out[id] = sum
 		}
 	}
@@ -164,39 +170,54 @@ const noTimestamp = 0
 // add adds a record of the current key to a part of the sum, which may be nil.
 func (m *summer) add(part *uint64, ts mvcc.TS, record []byte) {
 	if part != nil {
-		*part += xxh3.HashSeed(record, m.key^uint64(ts))
+		*part += scan.RecordHash(m.key, ts, record)
 	}
 }
 
-// addKept adds a record that no GC deletes, such as a lock. It returns the part for its values.
-func (m *summer) addKept(ts mvcc.TS, record []byte) *uint64 {
+// addLock adds the lock of the current key. It returns the part for its values.
+func (m *summer) addLock(record []byte) *uint64 {
 	if m.current == nil {
 		return nil
 	}
-	m.add(&m.current.Kept, ts, record)
-	return &m.current.Kept
+	m.add(&m.current.Recent, noTimestamp, record)
+	return &m.current.Recent
 }
 
 // addOutOfOrder adds a record whose key may be higher than the next key, which can come from
 // another column family.
 func (m *summer) addOutOfOrder(key, record []byte) {
 	m.begin(key)
-	m.addKept(noTimestamp, record)
+	if m.current != nil {
+		m.add(&m.current.Kept, noTimestamp, record)
+	}
 	m.current = nil // the next key may be in an earlier region, so begin must look it up
 }
 
-// addVersion adds the next older version of the current key to Kept or to Garbage. It returns that
-// part, to which the caller adds the long value of the version.
+// undecodable is the kind of a write record that does not decode. No GC deletes it.
+const undecodable = 0
+
+// addVersion adds the next older write record of the current key. It returns the part to which the
+// caller adds the long value of the version.
+func (m *summer) addVersion(ts mvcc.TS, kind byte, record []byte) (part *uint64) {
+	if m.current == nil || ts <= m.border {
+		return m.addOldVersion(ts, kind, record)
+	}
+	m.add(&m.current.Recent, ts, record)
+	return &m.current.Recent
+}
+
+// addOldVersion adds a version to Kept or to Garbage, and returns that part.
 //
 // For example, the safe point is 25, and a key has Puts at 30, 20 and 10. The first two are Kept,
 // and the third is Garbage. Up to the safe point, a Delete is always Garbage. Rollback and Lock
 // records up to the safe point are in no part, and the result is nil.
-func (m *summer) addVersion(ts mvcc.TS, kind byte, record []byte) (part *uint64) {
+func (m *summer) addOldVersion(ts mvcc.TS, kind byte, record []byte) (part *uint64) {
 	if m.current == nil {
 		return nil
 	}
+	m.current.Newest = max(m.current.Newest, ts)
 	switch {
-	case ts > m.SafePoint:
+	case ts > m.SafePoint || kind == undecodable:
 		// GC deletes nothing above the safe point.
 		part = &m.current.Kept
 	case kind == mvcc.WritePut && !m.hidden:
@@ -219,8 +240,8 @@ func (m *summer) addRawPair(mode scan.RawMode, ts mvcc.TS, stored []byte) {
 	expired := expire != 0 && expire <= m.Now
 	switch {
 	case err != nil, !deleted && !expired: // an undecodable pair counts with its stored bytes
-		m.addVersion(ts, mvcc.WritePut, stored)
+		m.addOldVersion(ts, mvcc.WritePut, stored)
 	case mode.Versioned():
-		m.addVersion(ts, mvcc.WriteDelete, nil)
+		m.addOldVersion(ts, mvcc.WriteDelete, nil)
 	}
 }

@@ -25,6 +25,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -82,6 +83,7 @@ type Job struct {
 	Reading         Reading
 	// Rewinds: the command has a T, or looks for one. With Quick, it does not read the values at T.
 	Rewinds, Quick bool
+	T              mvcc.TS  // 0: there is none, or it is not found yet
 	Failed         []uint64 // the lost stores
 	// KnowsSafePoint lets a quick rewind skip the comparison of most regions.
 	KnowsSafePoint bool

@@ -165,7 +165,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	so.Memo = &a.memo
 	if j.Sums != nil {
 		// A pass over all rows will then also compute the checksum of each replica.
-		so.Sums = &scan.Sums{Rule: *j.Sums}
+		so.Sums = &scan.Sums{Rule: *j.Sums, At: j.T}
 	}
 	s, err := openAny(so, j.Reading, func(so scan.Options) (*scan.Store, error) {
 		return scan.Open(a.fs, a.dir, so)

@@ -362,7 +362,11 @@ func VerifyPublished(s *scan.Store, tx *journal.Tx, e raftlog.Edit) error {
 			return err
 		}
 	}
-	if err := s.Reopen(); err != nil {
+	var replaced []uint64
+	if tx.J.Replaced != nil {
+		replaced = tx.J.Replaced.Tables
+	}
+	if err := s.Reopen(replaced...); err != nil {
 		return err
 	}
 	sum, err := raftlog.Digest(s.Raft)

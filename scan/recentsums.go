@@ -1,0 +1,200 @@
+package scan
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// This file brings a cached Sum up to date after a change of recent records; see Sums. It must hash
+// these records as the pass over all rows does, in package check.
+
+// RecordHash returns what a record adds to a Sum. row is the hash of its key without a timestamp.
+// ts is the commit_ts of a version, 0 for a lock, and the inverted start_ts for a long value.
+func RecordHash(row uint64, ts mvcc.TS, record []byte) uint64 {
+	return xxh3.HashSeed(record, row^uint64(ts))
+}
+
+// RenewSums returns Sums, for a rule. Before, it renews the sums of those replicas in which only
+// recent records have changed. The replicas must be sorted by their keys.
+func (s *Store) RenewSums(ctx context.Context, rule SumRule, replicas []Region) (*Sums, error) {
+	m := s.Sums()
+	if m == nil {
+		return nil, nil
+	}
+	var outdated []*Region
+	for i := range replicas {
+		r := &replicas[i]
+		_, hasOld := m.known[rangeOf(r)]
+		if _, ok := m.Of(*r, m.Rule); !ok && hasOld && !rangeOf(r).touches(m.temporary.old) {
+			outdated = append(outdated, r)
+		}
+	}
+	// After damage, the pass over all rows decides what counts.
+	if err := errs.IgnoreUnreadable(s.renewSums(ctx, m, outdated)); err != nil {
+		return nil, err
+	}
+	if rule != m.Rule {
+		m.useRule(s, rule)
+	}
+	return s.Sums(), nil
+}
+
+func (s *Store) renewSums(ctx context.Context, m *Sums, replicas []*Region) error {
+	if len(replicas) == 0 {
+		return nil
+	}
+	// A raw key of API V1 can look like that of a recent value.
+	if mode, err := s.RawMode(); err != nil || mode == RawV1 || mode == RawV1TTL {
+		return err
+	}
+	recent := map[*Region]*uint64{}
+	for _, r := range replicas {
+		recent[r] = new(uint64)
+	}
+	err := s.eachGroup(ctx, replicas, func(ctx context.Context, group []*Region, keys Span) error {
+		for _, cf := range []string{CFLock, CFWrite} {
+			reader := recentReader{store: s, sums: m, cf: cf, values: s.Values(keys.End)}
+			err := reader.open(keys)
+			for _, r := range group {
+				if err == nil {
+					err = reader.addReplica(ctx, r, recent[r])
+				}
+			}
+			if err := errors.Join(err, reader.close()); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for r, hash := range recent {
+		sum := m.known[rangeOf(r)].Sum
+		sum.Kept, sum.Recent = sum.Kept-sum.Recent+*hash, *hash
+		m.Keep(*r, m.Rule, sum)
+	}
+	return nil
+}
+
+// eachGroup divides sorted replicas among the threads. It calls read for each group, with keys that
+// cover it. Those of two groups overlap only if replicas do.
+func (s *Store) eachGroup(ctx context.Context, replicas []*Region,
+	read func(ctx context.Context, group []*Region, keys Span) error) error {
+	threads := max(s.options.Threads, 1)
+	g, ctx := fsys.NewGroup(ctx)
+	g.SetLimit(threads)
+	for group := range slices.Chunk(replicas, len(replicas)/(2*threads)+1) {
+		var keys Span
+		keys.Start, _ = group[0].Bounds()
+		for _, r := range group {
+			_, end := r.Bounds()
+			keys.End = MaxKey(keys.End, end)
+		}
+		g.Go(func() error {
+			defer s.Reserve([]Span{keys}, CFWrite, CFDefault)()
+			return read(ctx, group, keys)
+		})
+	}
+	return g.Wait()
+}
+
+// recentReader hashes the locks or the recent versions of ascending replicas, with their values.
+type recentReader struct {
+	store   *Store
+	sums    *Sums
+	cf      string
+	records *rocks.Stream
+	values  *Values
+	// lastValue is the key that values has looked up last. end is that of the last replica.
+	lastValue, end []byte
+}
+
+func (r *recentReader) open(keys Span) (err error) {
+	if r.cf == CFLock {
+		r.records, err = r.store.DB.CF(CFLock).NewStream(keys.Start, keys.End, nil)
+	} else {
+		r.records, err = r.store.WritesAfter(r.sums.border, keys.Start, keys.End)
+	}
+	return err
+}
+
+func (r *recentReader) close() error {
+	if r.records == nil {
+		return nil
+	}
+	return errors.Join(r.records.Close(), r.values.Close())
+}
+
+func (r *recentReader) addReplica(ctx context.Context, replica *Region, sum *uint64) error {
+	start, end := replica.Bounds()
+	seek := r.records.SeekGE
+	if bytes.Compare(start, r.end) < 0 { // the replicas overlap
+		seek = r.records.Jump
+	}
+	r.end = end
+	in := r.records
+	for ok := seek(start); ok && bytes.Compare(in.User(), end) < 0; ok = in.Next() {
+		if r.sums.isOld(r.cf, in.User()) {
+			continue
+		}
+		record, err := r.store.Value(r.cf, in.Kind(), in.User(), in.Value())
+		if err == nil {
+			err = r.addRecord(in.User(), record, sum)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return errors.Join(in.Err(), errs.Interrupted(ctx))
+}
+
+// addRecord adds a lock or a version. One that does not decode has no long value.
+func (r *recentReader) addRecord(key, record []byte, sum *uint64) error {
+	if r.cf == CFWrite {
+		row, commit, _ := mvcc.SplitKey(key)
+		*sum += RecordHash(xxh3.Hash(row), commit, record)
+		write, err := mvcc.PeekWrite(record)
+		if err != nil || !write.NeedsDefault() || write.StartTS > commit {
+			return nil
+		}
+		return r.addValue(row, write.StartTS, sum)
+	}
+	*sum += RecordHash(xxh3.Hash(key), noTimestamp, record)
+	locks, _, err := mvcc.ParseLocks(record)
+	if err != nil {
+		return nil
+	}
+	for _, l := range locks {
+		if err == nil && l.NeedsDefault() {
+			err = r.addValue(key, l.StartTS, sum)
+		}
+	}
+	return err
+}
+
+func (r *recentReader) addValue(row []byte, start mvcc.TS, sum *uint64) error {
+	key := mvcc.AppendTS(bytes.Clone(row), start)
+	// Pessimistic transactions can commit in another order than they began.
+	if bytes.Compare(key, r.lastValue) < 0 {
+		if err := r.values.Close(); err != nil {
+			return err
+		}
+		r.values = r.store.Values(r.values.upper)
+	}
+	r.lastValue = key
+	value, found, err := r.values.Get(key)
+	if found {
+		*sum += RecordHash(xxh3.Hash(row), ^start, value)
+	}
+	return err
+}
