@@ -4,7 +4,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -19,16 +21,20 @@ func forecastFromJob(s *scan.Store, j Job, damageSearched bool) {
 	if s.Layout.Tablets {
 		return
 	}
-	left := 2*regionWork(s) + changeWork(s, 0, j.DryRun) // the report takes two passes
+	left, rewritten := 2*regionWork(s), int64(0) // the report takes two passes
 	if j.Reading == ReadAll && !damageSearched {
 		left += s.DataBytes()
 	}
 	if j.Rewinds {
 		readsValues := j.Reading != ReadAll && !j.Quick // ReadAll has checked them already
-		// A byte counts twice, because decoding it is slower than the reading that opens the store.
-		left += 2*rewindReads(s, readsValues) + regionWorkWithoutLogs(s)
+		t := expectedT(s, j)
+		left += rewrite.BytesToRead(s, t, readsValues) + regionWorkWithoutLogs(s)
+		rewritten = newerBytes(s, t)
+		if j.Reading != ReadAll { // else the same pass computes the sums
+			left += int64(float64(s.DataBytes()) * comparedShare(s, j))
+		}
 	}
-	progress.Expect(s.FS, left)
+	progress.Expect(s.FS, left+changeWork(s, rewritten, j.DryRun))
 }
 
 // forecastFromPlan forecasts the remaining work after the plan is made, and before the preview
@@ -39,8 +45,8 @@ func (sc *storeChange) forecastFromPlan(o *Options) {
 	if sc.Change != nil {
 		rewritten := sc.damagedBytes()
 		if sc.storePlan.Rewind {
-			left = rewindReads(s, sc.readsAllValues())
-			rewritten += newerBytes(s, sc.plan)
+			left = rewrite.BytesToRead(s, sc.plan.ToTS, sc.readsAllValues())
+			rewritten += newerBytes(s, sc.plan.ToTS)
 		}
 		left += changeWork(s, rewritten, o.DryRun)
 	}
@@ -72,14 +78,6 @@ func (sc *storeChange) readsAllValues() bool {
 	return !sc.quick && keyrange.HasSpan(sc.Store.Unchecked(), nil, nil) // nil, nil: all keys
 }
 
-// rewindReads returns the bytes that the preview of a rewind reads.
-func rewindReads(s *scan.Store, values bool) int64 {
-	if values {
-		return s.DataBytes()
-	}
-	return s.SSTBytes(scan.CFWrite)
-}
-
 // changeWork returns the work from the operator's yes to the verified store. Work is counted in
 // bytes to read, and progress.Writing converts written bytes to that unit. rewritten is the size of
 // the SSTs that are read and written again.
@@ -103,19 +101,26 @@ func hashWork(s *scan.Store, p *plan.Plan) int64 {
 	if len(s.Regions) == 0 || p.ToTS == 0 {
 		return 0
 	}
-	hashed := min(verify.Compared(p), len(s.Regions))
-	return regionWorkWithoutLogs(s) + s.DataBytes()/int64(len(s.Regions))*int64(hashed)
+	compared, sums := min(verify.Compared(p), len(s.Regions)), s.Sums()
+	work := regionWorkWithoutLogs(s)
+	if sums.Len() > 0 && sums.Border() <= p.ToTS {
+		// These replicas keep their sums. For that, the moved records are hashed before and after
+		// the edit, and the recent ones once more.
+		compared = max(compared-sums.Len(), 0)
+		work += 2*newerBytes(s, p.ToTS) + s.LogBytes() + newerBytes(s, sums.Border())
+	}
+	return work + s.DataBytes()/int64(len(s.Regions))*int64(compared)
 }
 
-// newerBytes returns the size of the SSTs that may have versions newer than T.
-func newerBytes(s *scan.Store, p *plan.Plan) (n int64) {
+// newerBytes returns the size of the SSTs that may have versions newer than t.
+func newerBytes(s *scan.Store, t mvcc.TS) (n int64) {
 	bounds, err := s.TimeBounds(scan.CFWrite)
 	if err != nil {
 		return 0 // the rewind will meet this error
 	}
 	for _, f := range s.DB.CF(scan.CFWrite).Files() {
 		// Max is the SST's newest timestamp. It is valid only if Trust is set.
-		if b := bounds.Of(f.Number); !b.Trust || b.Max > p.ToTS {
+		if b := bounds.Of(f.Number); !b.Trust || b.Max > t {
 			n += int64(f.Size)
 		}
 	}

@@ -1,16 +1,18 @@
 package agent
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // Load is the workload of a repair on one store: roughly how much it has to read. The control host
-// predicts a duration from it. Computing it opens no SST.
+// predicts a duration from it. Computing it reads no old rows.
 type Load struct {
 	All, Quick int64 // bytes, without and with Job.Quick
 	// Passed is the part of All that the command `check` has read already. Its rehearsal of a
@@ -45,7 +47,8 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 		l.Quick = l.All
 	} else if j.Rewinds {
 		compared := int64(float64(l.All) * comparedShare(s, j))
-		l.Quick = min(l.All, unsettledBytes(s)+compared)
+		const readsValues = false
+		l.Quick = min(l.All, rewrite.BytesToRead(s, expectedT(s, j), readsValues)+compared)
 	}
 	return l
 }
@@ -69,24 +72,9 @@ func countSkippedReplicas(s *scan.Store, j Job) (n int) {
 	return n
 }
 
-// unsettledBytes estimates how much of the write column family a quick rewind reads. The rewind
-// must clear each gc_fence newer than T, and the properties of an SST do not show these. So it
-// reads the SSTs, except for "settled" ones, such as those written a day before T (the reasons
-// are at rewrite.SettledBefore, which is that day in seconds).
-//
-// This estimate takes the creation time of the newest SST for T. SSTs of unknown age count as read.
-func unsettledBytes(s *scan.Store) (n int64) {
-	files := s.DB.CF(scan.CFWrite).Files()
-	var newest uint64
-	for _, f := range files {
-		newest = max(newest, f.FileCreationTime)
-	}
-	for _, f := range files {
-		if f.FileCreationTime == 0 || f.FileCreationTime+rewrite.SettledBefore > newest {
-			n += int64(f.Size)
-		}
-	}
-	return n
+// expectedT returns the T of a rewind. A consistent one is mostly near the last flush.
+func expectedT(s *scan.Store, j Job) mvcc.TS {
+	return cmp.Or(j.T, s.LastFlush(), mvcc.FromTime(j.Now, false))
 }
 
 // comparedShare estimates the share of the regions whose rows a quick rewind compares; see

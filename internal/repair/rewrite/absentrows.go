@@ -23,9 +23,12 @@ type absentRows struct {
 	sort   sync.Once
 }
 
+// memoryWithoutLimit stands for an Options.Memory of 0, where a share of it is needed.
+const memoryWithoutLimit = 512 << 20
+
 // mostAbsentRows returns how many rows absentRows may have. They take a 128th of the memory.
 func (w *Rewriter) mostAbsentRows() int64 {
-	const memoryWithoutLimit, bytesEach = 512 << 20, 8
+	const bytesEach = 8
 	return int64(limits.Of(int(cmp.Or(w.options.Memory, memoryWithoutLimit) / 128 / bytesEach)))
 }
 

@@ -1,6 +1,7 @@
 package rewrite
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -31,6 +32,9 @@ func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	shards := w.shards()
 	w.absentCount.Store(0)
 	w.expectLogicalPassBytes()
+	if len(w.settled) > 0 { // the deleted-rows file and the undo files need the same old rows
+		w.store.RememberLookups(cmp.Or(w.options.Memory, memoryWithoutLimit) / 16)
+	}
 	// With Options.Ahead, SSTs that are sure to change are already written again during this pass.
 	w.ahead = w.newAhead(ctx)
 	defer func() {

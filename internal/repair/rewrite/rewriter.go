@@ -39,8 +39,8 @@ type Options struct {
 	Values bool
 	// Garbage are sorted, disjoint key ranges that no reader reaches. Values skips them.
 	Garbage []keyrange.Span
-	// ReadAll makes Read read the "settled" SSTs, too. These were written so long before T that a
-	// rewind cannot change them, and Read usually skips them.
+	// ReadAll makes Read read the "settled" SSTs, too. These have only old records, and Read
+	// usually skips them.
 	ReadAll bool
 	// Memory is the maximum memory of the passes, in bytes; 0 means no limit. Records that do not
 	// fit are written into the spill directory, which has the store's temporary files.

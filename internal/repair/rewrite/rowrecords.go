@@ -57,7 +57,18 @@ func (r *shardReader) handleNextRow() error {
 	if err := r.records.Err(); err != nil {
 		return err
 	}
+	if !r.rewind.After.Ended {
+		r.rememberPrevious(0, nil)
+	}
 	return r.countRow(r.row, &r.rewind.Before, &r.rewind.After, r.rowChanged)
+}
+
+// rememberPrevious tells the store the version at T of the current row, if the deleted-rows file
+// will need it.
+func (r *shardReader) rememberPrevious(commit mvcc.TS, record []byte) {
+	if r.removedData && countIfIndex(r.row) == 0 {
+		r.rewriter.store.RememberVersion(r.row, r.rewriter.options.T, commit, record)
+	}
 }
 
 // beginRow resets the state for the row with a key prefix.
@@ -104,7 +115,11 @@ func (r *shardReader) handleKeptRecord(key []byte, ts mvcc.TS, visible bool) err
 		return err
 	}
 	if visible {
+		hadEnded := r.rewind.After.Ended
 		r.rewind.See(ts, write) // both reads
+		if !hadEnded && r.rewind.After.Found {
+			r.rememberPrevious(ts, r.records.Value())
+		}
 	}
 	if write.Rewind(r.rewriter.options.T, ts) == mvcc.ClearGCFence {
 		r.rowChanged = true

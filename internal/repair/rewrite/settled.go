@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -14,20 +15,34 @@ import (
 )
 
 // A rewind to T saves time by not reading old SSTs of the write column family. An SST is "settled"
-// if it was written so long before T that the rewind cannot change it.
+// if the rewind need not search it.
 //
 // A rewind deletes versions newer than T, and edits older records whose gc_fence is newer than T.
-// TiKV stores a gc_fence in the value of a record: it is the commit_ts of the next version. The
-// properties of an SST show its newest version, but no gc_fence. So only its age can rule one out.
+// The properties of an SST show its newest version, but no gc_fence, which is in the value of a
+// record. TiKV writes one in only one case: it rolls back a transaction whose start_ts is the
+// commit_ts of that record. The gc_fence is then the commit_ts of the next Put or Delete of the
+// row, which exists at that moment. Source: tikv src/storage/txn/actions/check_txn_status.rs
+// (make_rollback), src/storage/mvcc/reader/reader.rs (get_txn_commit_record), master.
+//
+// So a row with a gc_fence newer than T also has a version newer than T, or its tombstone. The
+// rewind meets that record in another file, and then reads the entire row, from settled SSTs too.
+//
+// That fails only if something else has removed the version without a trace. For example, tikv-ctl
+// reset-to-version deletes it, and a compaction drops the tombstone. The gc_fence then hides the
+// row already, and the rewind should bring it back. So an SST is searched unless one of two facts
+// rules such a gc_fence out: see settledSSTs.
 
-// SettledBefore is how many seconds before T an SST must have been written to be settled. It covers
-// the defaults of two limits:
-//   - An operator can set the clock of PD ahead by a day (max-gap-reset-ts).
-//   - TiDB lets a transaction live for a day (tidb_gc_max_wait_time).
-const SettledBefore = 24 * 60 * 60
+// These times are in seconds.
+const (
+	// longestTransaction is the default of tidb_gc_max_wait_time. After it, GC resolves the locks.
+	longestTransaction = 24 * 60 * 60
+	// clockMargin covers a difference between the clocks of TiKV and PD that no SST shows.
+	clockMargin = 60
+)
 
 // sstFacts has the facts about one SST that settledSSTs and rowsOf need. Max is its newest version,
-// and is valid only if Trust is set. Created is its creation time in seconds; 0 if it is unknown.
+// and is valid only if Trust is set. Created is the time in seconds at which this store has written
+// or ingested it; 0 if that is unknown.
 type sstFacts struct {
 	number uint64
 	level  int
@@ -35,22 +50,17 @@ type sstFacts struct {
 }
 
 // settledSSTs returns the numbers of the SSTs that hold neither a version nor a gc_fence newer than
-// t. A rewind to t changes nothing in them.
+// t. Such a gc_fence is written after t, for a transaction that began at a version of the SST. So
+// each of these facts rules it out:
+//  1. The newest version of the SST is older than t by longestTransaction. This needs no clock, and
+//     holds however the SST has come: by a compaction, a snapshot, BR or Lightning.
+//  2. The store has had the SST since before t.
 //
-// A gc_fence names a commit that existed when the gc_fence was written. So an SST that was written
-// before t cannot hold a gc_fence newer than t, unless a clock was wrong:
-//   - If TiKV's clock was behind that of PD, an SST has commits newer than its creation time. The
-//     largest such difference of all SSTs is added to each creation time.
-//   - If TiKV's clock was set back, an SST looks older than one that was written before it. File
-//     numbers ascend, so each SST counts as no older than those with smaller numbers.
-//   - SettledBefore covers what the SSTs do not show.
-//
-// The rule also holds for a reason that needs no clock. A gc_fence belongs to a transaction that
-// was rolled back at the commit timestamp of the record, after another commit. The versions of a
-// settled SST are older than t by SettledBefore, and no transaction lives that long.
-//
-// RocksDB gives no creation time to received, restored and other ingested SSTs. They are never
-// settled, because their records come from another machine.
+// The second fact depends on TiKV's clock, which may be wrong:
+//   - If it was behind that of PD, an SST has commits newer than its creation time. The largest
+//     such difference of all SSTs is added to each creation time.
+//   - If it was set back, an SST looks older than one that was written before it. File numbers
+//     ascend, so each SST counts as no older than those with smaller numbers.
 func settledSSTs(ssts []sstFacts, t mvcc.TS) map[uint64]bool {
 	ssts = slices.SortedFunc(slices.Values(ssts), func(a, b sstFacts) int {
 		return cmp.Compare(a.number, b.number)
@@ -65,30 +75,66 @@ func settledSSTs(ssts []sstFacts, t mvcc.TS) map[uint64]bool {
 	out := map[uint64]bool{}
 	for _, f := range ssts {
 		latest = max(latest, f.Created)
-		if f.Trust && f.Created != 0 && f.Max <= t && latest+clockLag+SettledBefore <= seconds(t) {
+		hasOnlyOldVersions := seconds(f.Max)+longestTransaction < seconds(t)
+		isOlderThanT := f.Created != 0 && latest+clockLag+clockMargin < seconds(t)
+		if f.Trust && f.Max <= t && (hasOnlyOldVersions || isOlderThanT) {
 			out[f.number] = true
 		}
 	}
 	return out
 }
 
+// describeSSTs returns the facts about the SSTs of the write column family, in the order of Files.
+// It returns none if the MANIFEST is damaged (Rebuilt, Mended): the SSTs then prove less.
+func describeSSTs(s *scan.Store) (ssts []sstFacts, _ error) {
+	if s.DB.Rebuilt != nil || s.DB.Mended != nil {
+		return nil, nil
+	}
+	bounds, err := s.TimeBounds(scan.CFWrite)
+	if err != nil {
+		return nil, err
+	}
+	// So few bytes take no time. Reading them needs no trust in a clock, and counts rows exactly.
+	const few = 2 << 20
+	isSmall := s.SSTBytes(scan.CFWrite) < int64(limits.Of(few))
+	for _, f := range s.DB.CF(scan.CFWrite).Files() {
+		b := bounds.Of(f.Number)
+		b.Created = max(b.Created, f.FileCreationTime) // only the MANIFEST dates an ingested SST
+		if isSmall {
+			b.Created = 0
+		}
+		ssts = append(ssts, sstFacts{f.Number, f.Level, b})
+	}
+	return ssts, nil
+}
+
+// BytesToRead estimates how much Read reads for a rewind to t. values is Options.Values.
+func BytesToRead(s *scan.Store, t mvcc.TS, values bool) (n int64) {
+	ssts, _ := describeSSTs(s) // the rewind will meet this error
+	settled := settledSSTs(ssts, t)
+	if values && len(settled) == 0 { // else it reads only the values of changed rows
+		n = s.SSTBytes(scan.CFDefault)
+	}
+	for _, f := range s.DB.CF(scan.CFWrite).Files() {
+		if !settled[f.Number] {
+			n += int64(f.Size)
+		}
+	}
+	return n
+}
+
 // findSettled sets w.settled. The rewind will not count the rows of these SSTs, so findSettled
 // estimates them from the properties. No SST is settled with ReadAll, or if the store has damaged
-// files or a damaged MANIFEST (Rebuilt, Mended): its SSTs then prove less.
+// files.
 func (w *Rewriter) findSettled() error {
 	db := w.store.DB
-	if w.options.ReadAll || w.options.Damaged != nil || db.Rebuilt != nil || db.Mended != nil {
+	if w.options.ReadAll || w.options.Damaged != nil {
 		return nil
 	}
-	bounds, err := w.store.TimeBounds(scan.CFWrite)
-	if err != nil {
+	ssts, err := describeSSTs(w.store)
+	if w.settled = settledSSTs(ssts, w.options.T); len(w.settled) == 0 {
 		return err
 	}
-	var ssts []sstFacts
-	for _, f := range db.CF(scan.CFWrite).Files() {
-		ssts = append(ssts, sstFacts{f.Number, f.Level, bounds.Of(f.Number)})
-	}
-	w.settled = settledSSTs(ssts, w.options.T)
 	var all, served []sstFacts
 	share := w.servedShare()
 	for i, f := range db.CF(scan.CFWrite).Files() {

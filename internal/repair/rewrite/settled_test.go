@@ -3,10 +3,13 @@ package rewrite
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
+
+	gocmp "github.com/google/go-cmp/cmp"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -81,8 +84,8 @@ func (l *life) step() {
 			l.flush(all, 6, l.clock())
 		}
 	case 5: // a snapshot or a backup brings records of another machine
-		if len(l.memory) > 0 {
-			l.flush(slices.Clone(l.memory), 6, 0)
+		if len(l.memory) > 0 { // RocksDB 6.4 notes no time
+			l.flush(slices.Clone(l.memory), 6, rng.Uint64N(2)*l.clock())
 		}
 	case 6: // tikv-ctl reset-to-version deletes commits, but no gc_fence
 		to := l.newest - rng.Uint64N(12*hour)
@@ -96,18 +99,17 @@ func (l *life) step() {
 	}
 }
 
-// A settled table never holds a version or a gc_fence newer than T. That takes two mistakes at the
-// same time: a clock that is wrong by more than a day, and a transaction that is rolled back after
-// more than a day. Each of them alone, however large, does no harm.
+// A settled table holds no version and no gc_fence newer than T, even if the version that the
+// gc_fence names is gone. Without creation times, that does not depend on any clock.
 func TestSettledTablesHoldNothingNewer(t *testing.T) {
 	const day = 24 * hour
 	for _, c := range []struct {
 		name            string
 		wrong, rollback uint64
+		undated         bool
 	}{
-		{"clocks are wrong by weeks", 20 * day, day - 2},
-		{"transactions live for weeks", day/2 - hour, 20 * day},
-		{"clocks are wrong by minutes", hour / 10, day - 2},
+		{"clocks are wrong by weeks", 20 * day, day, true},
+		{"clocks are wrong by a minute", clockMargin, day, false},
 	} {
 		rng := rand.New(rand.NewPCG(7, 0))
 		found, of, fences := 0, 0, 0
@@ -118,6 +120,9 @@ func TestSettledTablesHoldNothingNewer(t *testing.T) {
 			}
 			var tables []sstFacts
 			for _, f := range l.tables {
+				if c.undated {
+					f.Created = 0
+				}
 				tables = append(tables, f.sstFacts)
 			}
 			for range 5 {
@@ -144,43 +149,130 @@ func TestSettledTablesHoldNothingNewer(t *testing.T) {
 	}
 }
 
-// Only what is known counts: each fact alone keeps a table from being settled.
+// Each case has one fact at its limit, or without another one that it needs.
 func TestSettledNeedsEveryFact(t *testing.T) {
 	const t0 = 1_700_000_000
-	at := mvcc.TS(t0*1000) << 18
-	old := scan.TimeBound{Trust: true, Created: t0 - SettledBefore,
-		Max: mvcc.TS((t0-SettledBefore)*1000) << 18}
-	change := func(f func(*scan.TimeBound)) scan.TimeBound {
-		b := old
-		f(&b)
-		return b
+	ts := func(seconds uint64) mvcc.TS { return mvcc.TS(seconds*1000) << 18 }
+	table := func(created, newest uint64) scan.TimeBound {
+		return scan.TimeBound{Trust: true, Created: created, Max: ts(newest)}
 	}
+	const dayBefore, justBefore = t0 - longestTransaction - 1, t0 - clockMargin - 1
+	ofToday := table(justBefore, t0-hour)
 	for _, c := range []struct {
 		name   string
 		tables []scan.TimeBound // the last one is judged
 		want   bool
 	}{
-		{"old", []scan.TimeBound{old}, true},
-		{"ingested", []scan.TimeBound{change(func(b *scan.TimeBound) { b.Created = 0 })}, false},
-		{"no trust", []scan.TimeBound{change(func(b *scan.TimeBound) { b.Trust = false })}, false},
-		{"a second later", []scan.TimeBound{change(func(b *scan.TimeBound) { b.Created++ })},
-			false},
-		{"versions newer than T", []scan.TimeBound{change(func(b *scan.TimeBound) {
-			b.Max = at + 1
-		})}, false},
-		{"TiKV's clock is behind", []scan.TimeBound{{Trust: true, Created: t0 - 60, Max: at}, old},
-			false},
-		{"written after a newer table", []scan.TimeBound{{Trust: true, Created: t0}, old}, false},
-		{"written before a newer table", []scan.TimeBound{old, {Trust: true, Created: t0}, old},
-			false},
+		{"old versions, compacted after T", []scan.TimeBound{table(t0+hour, dayBefore)}, true},
+		{"old versions, ingested", []scan.TimeBound{table(0, dayBefore)}, true},
+		{"a second later", []scan.TimeBound{table(0, dayBefore+1)}, false},
+		{"no trust", []scan.TimeBound{{Created: 1, Max: 1}}, false},
+		{"written before T", []scan.TimeBound{ofToday}, true},
+		{"written a second later", []scan.TimeBound{table(justBefore+1, t0-hour)}, false},
+		{"versions newer than T", []scan.TimeBound{table(1, t0+1)}, false},
+		{"TiKV's clock is behind", []scan.TimeBound{table(t0-hour, t0-hour+1), ofToday}, false},
+		{"written after a newer table", []scan.TimeBound{table(t0, 1), ofToday}, false},
 	} {
 		var tables []sstFacts
 		for i, b := range c.tables {
 			tables = append(tables, sstFacts{uint64(i), 6, b})
 		}
-		if got := settledSSTs(tables, at)[uint64(len(tables)-1)]; got != c.want {
+		if got := settledSSTs(tables, ts(t0))[uint64(len(tables)-1)]; got != c.want {
 			t.Errorf("%s: settled %v, want %v", c.name, got, c.want)
 		}
+	}
+}
+
+// fencedRows has each row that TiKV can leave with a gc_fence after T, also after another tool has
+// deleted the next version. The records up to T come first, as if they were in old SSTs.
+func fencedRows(rng *rand.Rand) *oddStore {
+	o := &oddStore{rng: rng, lowest: 3}
+	var later []oddOp
+	add := func(to *[]oddOp, row int, ts mvcc.TS, w *mvcc.Write) {
+		op := oddOp{Key: ikey.Key{User: mvcc.DataKey(fmt.Appendf(nil, "%04d", row), ts),
+			Kind: ikey.KindDelete}}
+		if w != nil {
+			op.Kind, op.value = ikey.KindPut, w.Append(nil)
+		}
+		*to = append(*to, op)
+	}
+	put, remove := &mvcc.Write{Type: 'P', StartTS: oddT}, &mvcc.Write{Type: 'D', StartTS: oddT}
+	row := 0
+	for _, kind := range []byte("PDL") {
+		for _, next := range [][]*mvcc.Write{{put}, {remove}, {put, nil}, {remove, nil}, {nil}} {
+			for _, between := range []mvcc.TS{0, oddT - 1, oddT + 1} {
+				for _, hasOlder := range []bool{false, true} {
+					row++
+					add(&o.ops, row, oddT-2, &mvcc.Write{Type: kind, StartTS: oddT - 3,
+						OverlappedRollback: true, HasGCFence: true, GCFence: oddT + 2})
+					if hasOlder {
+						add(&o.ops, row, oddT-4, &mvcc.Write{Type: 'P', StartTS: oddT - 5})
+					}
+					if between != 0 {
+						add(&later, row, between, &mvcc.Write{Type: 'R', StartTS: between})
+					}
+					for _, w := range next {
+						add(&later, row, oddT+2, w)
+					}
+				}
+			}
+		}
+	}
+	for len(o.ops) < len(later) { // oddStore.write may then put the first half on the lowest level
+		row++
+		add(&o.ops, row, oddT-9, &mvcc.Write{Type: 'P', StartTS: oddT - 10})
+	}
+	o.ops = append(o.ops, later...)
+	for i := range o.ops {
+		o.ops[i].Seq = uint64(i + 1)
+	}
+	return o
+}
+
+// However wrong the clocks are, and however long a transaction has lived: while the next version or
+// its tombstone is in some file, the rewind finds a gc_fence in a settled SST.
+func TestFencesInSettledTablesAreFound(t *testing.T) {
+	fs, rng := fixtures.Disk(fixtures.Mem(t, "single-clean-stop")), rand.New(rand.NewPCG(3, 0))
+	inSettled := int64(0)
+	for range 20 {
+		logs := fencedRows(rng).write(t, fs, "/data")
+		s := openStore(t, fs, "/data")
+		over := s.DB.NewOverlay()
+		for _, op := range logs {
+			if err := over.Add(scan.CFWrite, op.Kind, op.User, op.value); err != nil {
+				t.Fatal(err)
+			}
+		}
+		over.Close()
+		read := func(skips bool) *Effect {
+			w, err := New(t.Context(), s, Options{T: oddT, ReadAll: true})
+			if err != nil {
+				t.Fatal(err)
+			}
+			w.settled = map[uint64]bool{}
+			for _, f := range s.DB.CF(scan.CFWrite).Files() {
+				if skips && !w.candidates[f.Number] {
+					w.settled[f.Number] = true
+				}
+			}
+			e, err := w.Read(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return e
+		}
+		want, got := read(false), read(true)
+		if d := gocmp.Diff(withoutCounts(told(t, want)), withoutCounts(told(t, got))); d != "" ||
+			got.GCFencesCleared != 90 {
+			t.Fatalf("%d gc_fences (-all tables +without the settled ones):\n%s",
+				got.GCFencesCleared, d)
+		}
+		records, _ := got.writeRecords.Size()
+		inSettled += int64(records)
+		s.Close()
+	}
+	if inSettled == 0 {
+		t.Error("no gc_fence was in a settled table")
 	}
 }
 
