@@ -82,8 +82,12 @@ func (a *app) runUndo(ctx context.Context, stores []term.Store, options undo.Opt
 }
 
 func (a *app) runDiscard(ctx context.Context, stores []term.Store, options undo.Options) error {
-	if state := a.StateOnAllHosts(ctx, stores); forbidsDiscard(state, options.RepairID) {
+	state := a.StateOnAllHosts(ctx, stores)
+	if forbidsDiscard(state, options.RepairID) {
 		return recommend.RefuseMixed("discard", state)
+	}
+	if err := a.ClosingNotes().RefuseDiscard(state.Unread, options); err != nil {
+		return err
 	}
 	dirs := a.AtAll(stores)
 	backups, err := undo.DiscardAll(ctx, dirs, options)

@@ -96,3 +96,14 @@ func (a *app) findOpenSteps(ctx context.Context, s undo.State, place relocation.
 	}
 	return all
 }
+
+// findRereads returns the steps that have yet to read the old data which --quick has skipped.
+func (a *app) findRereads(s undo.State) (steps []restart.Step) {
+	if s.Mixed() {
+		return nil
+	}
+	for _, r := range a.ClosingNotes().ListRereads(s.Unread) {
+		steps = append(steps, r.Step())
+	}
+	return steps
+}

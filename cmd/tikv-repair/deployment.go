@@ -266,7 +266,8 @@ func (c targetConsole) ReadRepairState(ctx context.Context, dirs []string) undo.
 
 func (c targetConsole) WriteReports(ctx context.Context, dirs []string, quick bool,
 	out io.Writer) error {
-	args := datadir.CollectArgs{Now: c.Now(), Quick: quick, RaftLost: isSet(c.cmd, "raft-lost")}
+	args := datadir.CollectArgs{Now: c.Now(), Quick: quick, RaftLost: isSet(c.cmd, "raft-lost"),
+		OnlyIdentifies: true}
 	_, err := datadir.AskCollect.All(ctx, c.AtAll(c.TryReach(dirs)), args, out)
 	return err
 }

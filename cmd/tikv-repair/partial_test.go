@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -49,7 +48,7 @@ func TestClusterThatKeptServingKeepsItsCommits(t *testing.T) {
 	}
 	out, _ := s.run(0, keep+" --yes --verbose")
 	s.wantTexts(out, "!not the recommended", "!consistent transactions", "!Transactions after",
-		"ADMIN CHECK TABLE `shop`.`accounts1`", restart.IfCheckFails, choice.QuickRisk)
+		"ADMIN CHECK TABLE `shop`.`accounts1`", restart.IfCheckFails, "Old data was not read")
 	// The stores failed at 16:34:33.791.
 	history := regexp.MustCompile(`history .*--since \S+T16:34:2\S+ --until \S+T16:35:.*`)
 	changes, _ := s.run(0, history.FindString(out))

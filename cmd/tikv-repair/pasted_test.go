@@ -100,7 +100,7 @@ func TestCheckAsksAboutALostRaftVolume(t *testing.T) {
 func TestCheckCarriesItsFlags(t *testing.T) {
 	w := newPower3(t)
 	w.paste(0, "check --quick --safe-point 1 --memory 256MiB --verbose /pd /store0",
-		"with --quick, the command finds no damage",
+		"with --quick, the command leaves old SSTs unread",
 		"--pd /pd --quick --safe-point 1 --memory 256MiB /store0\n")
 }
 

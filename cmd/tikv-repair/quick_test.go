@@ -28,9 +28,10 @@ import (
 const idleRowBytes = 1000
 
 // withIdleRows returns a fixture with more rows in one region, all of them years old.
-func withIdleRows(t *testing.T, fixture string, dirs []string, rows int) *many.SSTReads {
+func withIdleRows(t *testing.T, fixture string, dirs []string, rows int,
+	options ...fixtures.Option) *many.SSTReads {
 	t.Helper()
-	fs := memfs.New(fixtures.Mem(t, fixture))
+	fs := memfs.New(fixtures.Mem(t, fixture, options...))
 	written := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	ts, rng := mvcc.FromTime(written, false), rand.NewChaCha8([32]byte{})
 	var writes, values []report.Record

@@ -63,5 +63,8 @@ func TestQuickHealsDamageThatItMeetsLate(t *testing.T) {
 			w.flip(values[1], 200_000)
 		}
 	}
-	w.run(0, "recover -n --quick --failed-stores 1,8 /store0 /store3", "reading all files")
+	// The other replica stays as a learner, and catches up from the log. So the damage can wait.
+	const recover = "recover -n --quick --failed-stores 1,8 /store0 /store3"
+	w.run(0, recover, "!reading all files")
+	w.run(0, recover+" --to-ts consistent --force=unknown-safe-point", "reading all files")
 }

@@ -69,6 +69,10 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		startSQL = a.deployed.FindSQLOutage(ctx)
 		state.NoSQL = startSQL != nil
 	}
+	rereads := a.findRereads(state)
+	for _, step := range rereads {
+		state.OpenReads = append(state.OpenReads, a.Spell(step.Run).String())
+	}
 	var failures []error
 	for i, s := range dirs[:len(args)] {
 		switch {
@@ -93,7 +97,12 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 	}
 	if len(failures) < len(args) {
 		a.noteSteps(startSQL)
-		open := a.describeOpen(startSQL, a.findOpenSteps(ctx, state, place, args, dirs))
+		found := a.findOpenSteps(ctx, state, place, args, dirs)
+		if state.Phase == undo.InService && !state.Resuming && !state.Stopped {
+			found.Steps, rereads = append(found.Steps, rereads...), nil
+		}
+		open := a.describeOpen(startSQL, found)
+		open.later = a.spellClosing(rereads)
 		d := warnOfMove(place, statusDoc(dirs, state, next, open))
 		if err := a.OutputDoc(all, d); err != nil {
 			return err
@@ -209,6 +218,8 @@ type openSteps struct {
 	closing.Open
 	// unseen are the numbers of those steps that may be done already.
 	unseen []int
+	// later are the steps that wait until TiKV serves.
+	later []restart.Step
 }
 
 // describeOpen puts the start of TiDB before the closing steps, and makes these ready to paste.
@@ -244,9 +255,16 @@ func addState(d *term.Doc, s undo.State, next recommend.NextAction, open openSte
 			humanize.Noun(n, "it", "them"))
 	}
 	render.AddAction(d.Section("%s", title), next)
+	if len(open.later) > 0 {
+		d.Gap()
+		d.Title("Still open, when TiKV serves:")
+		d.Append(render.RestartDoc(open.later))
+	}
 	d.Gap()
 	mark, verdict := verdictOf(s)
 	switch {
+	case mark == term.OK && len(open.later) > 0:
+		mark, verdict = term.Warning, verdict+". Old data is still unread"
 	case mark != term.OK || len(open.Steps) == 0:
 	case restart.Has(open.Steps, restart.KindComplete):
 		mark, verdict = term.Warning, verdict+". Replicas are missing"

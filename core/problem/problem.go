@@ -203,7 +203,7 @@ var allKinds = []Problem{
 	new(OutdatedRows),
 	new(DiskFull), new(PDHistories),
 	new(PDDamage), new(PDIDs), new(PDNew), new(PDSchema), new(PDStart),
-	new(PendingPod), new(NoSQL), new(NoData), new(OtherDirectory),
+	new(PendingPod), new(NoSQL), new(NoData), new(OldDataUnread), new(OtherDirectory),
 	new(PDEmptied), new(PDMoved), new(PDRemoved), new(PDUnjoined), new(PDUnlisted),
 	new(PanicMark), new(PendingFile), new(PlanFault), new(RaftEntries), new(RaftLogDamage),
 	new(RawData), new(RefusedCopy), new(RefusedSetting), new(RegionDisagree), new(RegionGap),

@@ -208,6 +208,7 @@ func examples() []Problem {
 		&StaleCopy{Region: 4, Store: 1, Start: raftstate.Key("a"), End: raftstate.Key("b"),
 			Why: "w", Level: Error},
 		&Fenced{Store: 1, PlanID: "20260102T150405Z-1"},
+		&OldDataUnread{PlanID: "p", Dirs: []string{"d", "e"}},
 		&RowsNotSaved{PlanID: "p", T: 7, Dirs: []string{"d", "e"}},
 		&RewoundBefore{Store: 1, Dir: "d", PlanID: "p", Before: 5, T: 7},
 		&RewoundBefore{Store: 2, Dir: "d", PlanID: "p", Before: 5, T: 7, Started: true},

@@ -86,6 +86,16 @@ func (*UnreadableRows) Name() string       { return "unreadable-rows" }
 func (*UnreadableRows) Severity() Severity { return Error }
 func (p *UnreadableRows) Where() string    { return atStore(p.Store) }
 
+// OldDataUnread: discard would close a repair with --quick before its old data was read.
+type OldDataUnread struct {
+	PlanID string   `json:"plan_id"`
+	Dirs   []string `json:"dirs"`
+}
+
+func (*OldDataUnread) Name() string       { return "old-data-unread" }
+func (*OldDataUnread) Severity() Severity { return Error }
+func (p *OldDataUnread) Where() string    { return p.PlanID }
+
 // RowsNotSaved: discard would delete the only copy of the rows that a rewind has deleted.
 type RowsNotSaved struct {
 	PlanID string   `json:"plan_id"`

@@ -17,8 +17,7 @@ import (
 // all files. For a new plan, the cases are:
 //
 //	command             first attempt                       second attempt
-//	--quick without T   searches if opening shows damage    heals
-//	--quick with T      never searches (ReadStrict)         heals
+//	--quick             see quick.go                        a full repair
 //	reset to T          never searches, fails at damage     none
 //	the same, dry run   never searches                      previews, then refuses
 //
@@ -36,7 +35,7 @@ func (d *driver) checkDamageAtOpen(s *clusterStore, opened *agent.Opened) error 
 				"rows the store has", Err: d.options.damageMet}
 	}
 	isQuickRewind := d.neverSearches() && d.mode.healsOnRetry()
-	if opened.Damaged && isQuickRewind {
+	if opened.Damaged && (isQuickRewind || d.givesUpAtDoubt()) {
 		return agent.ErrDamageMet
 	}
 	return nil

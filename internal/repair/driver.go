@@ -160,7 +160,7 @@ func (d *driver) planAll(ctx context.Context, run *Options) ([]*Participant, err
 		metDamage := errors.Is(err, agent.ErrDamageMet) || errs.Unreadable(err)
 		if metDamage && d.mode.retriesOnDamage {
 			d.options.Say("a store is damaged: reading all files")
-			d.options.damageMet = err
+			d.options.damageMet, d.options.Quick = err, false
 			if r := d.options.Rehearsal; r != nil {
 				r.MetDamage = true
 			}

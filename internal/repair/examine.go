@@ -19,15 +19,16 @@ import (
 
 // examineBeforePlan compares the region records of the stores, and all rows if the mode says so.
 func (d *driver) examineBeforePlan(ctx context.Context) error {
-	if !d.canExamine() {
-		return nil
+	doubted, err := d.probeStores(ctx)
+	if err != nil || !d.canExamine() {
+		return err
 	}
 	o := d.compareOptions(d.options.Plan.ToTS)
 	if !d.mode.comparesAllRows {
-		o = withRowsOnlyIn(o, nil)
+		o = withRowsOnlyIn(o, doubted)
 		o.At = 0
 	}
-	err := d.updatePlannerInput(ctx, o)
+	err = d.updatePlannerInput(ctx, o)
 	if d.neverSearches() && errs.Unreadable(err) {
 		// A rewind by `reset` or with --quick has not searched for damage, so data may be
 		// unreadable. Ignore that here. The rewind meets the same damage in a later step, which
@@ -103,6 +104,9 @@ func (d *driver) updatePlannerInput(ctx context.Context, o compare.Options) erro
 	r, err := d.compareStores(ctx, o)
 	if err != nil {
 		return err
+	}
+	if len(r.Differences) > 0 && d.givesUpAtDoubt() {
+		return agent.ErrDamageMet
 	}
 	d.options.Plan.Examination, d.equalReplicas = r.Examination, r.EqualReplicas()
 	if r.Replicas != nil {

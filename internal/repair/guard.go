@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
 )
 
@@ -34,6 +35,11 @@ func (d *driver) runGuard(ctx context.Context) error {
 	}
 	if err != nil {
 		return err
+	}
+	for _, problems := range problemsByStore {
+		if len(problems) > 0 && d.givesUpAtDoubt() {
+			return agent.ErrDamageMet // a full repair may find a plan that keeps these rows
+		}
 	}
 	// The guard is idle, and compares nothing, if the repair writes and deletes no replica.
 	d.guardFinished = !input.Idle()

@@ -16,7 +16,7 @@ import (
 // nobody has yet compared B with C.
 func (d *driver) examineSurvivors(ctx context.Context) error {
 	if !d.canExamine() || !d.mode.comparesAllRows {
-		return nil
+		return d.compareBesideDeleted(ctx)
 	}
 	o := d.compareOptions(d.options.Plan.ToTS)
 	deleted := replicaSet{} // by all plans so far

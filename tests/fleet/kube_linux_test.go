@@ -115,6 +115,7 @@ func refusalsChangeNothing(s *site) {
 		s.Error("check has changed a cluster that serves:", s.Calls)
 	}
 	s.Want(0, "check --checksums"+s.kube)
+	s.Want(0, "compare"+s.kube)
 	s.Want(16, "check --kube basic", "NAMESPACE/CLUSTER")
 	s.Want(16, "check"+s.kube+"x", "there is no such cluster")
 	s.Want(8, "check"+s.kube+"@other", "other")

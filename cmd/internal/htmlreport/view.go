@@ -285,7 +285,8 @@ func (v *view) setVerdict(p *Page, failed error) {
 		txns = p.plan.Verdict()
 	}
 	// Do not claim more than the repair has verified. A nil txns counts as verified.
-	if !txns.Verified() && did == successTexts["recover"] {
+	isQuick := p.plan != nil && p.plan.AfterRepair != nil && p.plan.AfterRepair.Quick
+	if (isQuick || !txns.Verified()) && did == successTexts["recover"] {
 		did = "repaired"
 	}
 	v.Mood = "warning"

@@ -121,6 +121,9 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 	if err != nil {
 		return err
 	}
+	if len(found.Differences)+len(o.Regions) == 0 && !damage.Any {
+		a.closeReread(restart.RereadReplicas, names)
+	}
 	if len(r.Regions) == 0 && !damage.Any {
 		return &errs.Error{Class: errs.ErrUsage, Op: "compare",
 			Reason: "no region has a replica on two of these stores",
@@ -130,9 +133,6 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		return err
 	}
 	if len(found.Differences) == 0 {
-		if len(o.Regions) == 0 && !damage.Any {
-			a.closeReread(restart.RereadReplicas, names)
-		}
 		return nil
 	}
 	e := &errs.Error{Class: errs.ErrProblems, Op: "compare",

@@ -95,7 +95,8 @@ func (a *App) endWith(next recommend.NextAction) {
 
 // closeReread takes a reading of old rows that has found no error off the open steps of status.
 func (a *App) closeReread(command restart.RereadCommand, dirs []string) {
-	if err := a.ClosingNotes().CloseReread(command, dirs); err != nil {
+	unread := a.State(a.Root.Context(), a.TryReach(dirs)).Unread
+	if err := a.ClosingNotes().CloseReread(unread, command, dirs); err != nil {
 		a.Warn("%v. status will still list this step", err)
 	}
 }

@@ -166,9 +166,6 @@ func (s *screen) addChecks(sum *repair.Overview, problems problemsByKind) {
 	}, func(d *term.Doc, rest []string) {
 		d.Item(term.Unmarked, "and %s more files that end like this", humanize.Number(len(rest)))
 	})
-	if r := p.AfterRepair; r != nil && r.Quick && len(p.FailedStores) > 0 {
-		d.Item(term.Warning, "--quick has not read all SSTs. %s", choice.QuickRisk)
-	}
 	// The short checks that have passed share one line.
 	var ok []string
 	// Alone means that the plan rewinds one store without the rest of its cluster.

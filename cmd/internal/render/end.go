@@ -36,12 +36,14 @@ func addDone(d *term.Doc, verified bool, seconds float64, what string) {
 // isVerified tells whether a repair may end with "Done and verified", instead of only "Done". Its
 // transactions must be verified as whole, and no id counter of TiDB may be behind the data. The
 // plan must also delete no rows that a store still had (p.Deleted), cut no job that ingests, and
-// leave no record that is known to be wrong.
+// leave no record that is known to be wrong. Nor may --quick have left old data unread.
 func isVerified(p *plan.Plan) bool {
 	isWrong := func(r problem.Record) bool { return r.Name == new(problem.TimestampOrder).Name() }
 	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0 &&
-		!slices.ContainsFunc(p.Problems, isWrong)
+		!slices.ContainsFunc(p.Problems, isWrong) && !isQuick(p)
 }
+
+func isQuick(p *plan.Plan) bool { return p.AfterRepair != nil && p.AfterRepair.Quick }
 
 // givesUpRows tells whether the repair of one store may have lost rows, so that it must not be
 // called verified. That is so if its loss statement names a table. It is also so if the operator
@@ -191,7 +193,10 @@ func addCoverage(d *term.Doc, res *repair.ClusterResult) {
 			"all its rows.",
 			regionCount(c.InPart))
 	}
-	if c.Unread > 0 {
+	if isQuick(res.Plan) {
+		d.Line("Old data was not read. When TiKV serves, run the checks that this lists: "+
+			"`status %D`", res.Dirs)
+	} else if c.Unread > 0 {
 		d.Line("The stores agree on all region ranges and peers. "+
 			"To also compare the rows: `check %D`", res.Dirs)
 	} else {

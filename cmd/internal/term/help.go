@@ -16,7 +16,7 @@ import (
 const helpWidth, helpLines = 80, 40
 
 // QuickHelp is the help of --quick, on every command.
-const QuickHelp = "faster: skip old data, and miss damage there"
+const QuickHelp = "faster: leave old data unread"
 
 // help has the help of each command without its flags. An entry begins with "== " and the usage
 // line. It says what the command changes on disk, when it refuses, and how to go back.

@@ -30,6 +30,7 @@ type CheckOptions struct {
 	// logs. It reads no data blocks.
 	Quick bool
 	// Checksums only verifies the checksums of all files. It is the fastest complete read.
+	// After a repair, it checks the rows, too: see chooseChecksumSteps.
 	Checksums bool
 	// SafePoint is the cluster's GC safe point; 0: unknown. It shows which missing values garbage
 	// collection may have deleted.
@@ -225,7 +226,7 @@ type checkStep func(context.Context) error
 // it notes that in the result.
 func (c *checker) chooseSteps() []checkStep {
 	if c.options.Checksums {
-		return []checkStep{c.checkMarkFiles, c.verifyChecksums}
+		return c.chooseChecksumSteps()
 	}
 	if c.result.Running {
 		c.noteUnchecked("files, rows and raft logs: TiKV runs")

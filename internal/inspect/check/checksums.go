@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
@@ -22,6 +23,26 @@ type Verified struct {
 	Files   int     `json:"files"` // SSTs and blob files
 	Bytes   int64   `json:"bytes"` // that were read; reading a file ends at its first damage
 	Seconds float64 `json:"seconds"`
+}
+
+// chooseChecksumSteps returns the steps of CheckOptions.Checksums. While a store has the undo files
+// of a repair, they also check its rows, in the same pass. That makes up for recover --quick beside
+// a running TiKV: a missing value has no bad checksum.
+func (c *checker) chooseChecksumSteps() []checkStep {
+	s := c.store
+	repairs, _ := journal.List(s.FS, s.Layout.Dir) // status reports the error
+	if s.DB == nil || !slices.ContainsFunc(repairs, (*journal.Tx).InPlace) {
+		return []checkStep{c.checkMarkFiles, c.verifyChecksums}
+	}
+	if s.Titan != nil {
+		s.Titan.ReadDamaged = true // as in checkBlobFiles
+	}
+	checkSSTs := func(ctx context.Context) error {
+		defer c.noteDamagedRanges()
+		return c.checkAllSSTs(ctx, s.DB)
+	}
+	return []checkStep{c.checkMarkFiles, checkSSTs, c.checkRegions, c.checkRecords,
+		c.verifyChecksums}
 }
 
 // verifyChecksums verifies all checksums in parallel, with large sequential reads. It covers every
@@ -43,13 +64,16 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 	var tasks []task
 	for _, db := range c.store.Databases() {
 		for cf, f := range sstsOf(db, db.Names()...) {
+			c.result.Counts.Files++
+			if db == c.store.DB && c.goodSSTs[f.Number] { // an earlier step has read it
+				continue
+			}
 			tasks = append(tasks, task{int64(f.Size), func() error {
 				return c.reportFileDamage(db.TablePath(f.Number), cf.Meta.Name,
 					verifySST(db, cf, f, step))
 			}})
 		}
 	}
-	c.result.Counts.Files = len(tasks)
 	if t := c.store.Titan; t != nil {
 		for _, f := range t.Manifest().Sorted() {
 			tasks = append(tasks, task{int64(f.Size), func() error {
@@ -79,8 +103,11 @@ func (c *checker) verifyChecksums(ctx context.Context) error {
 	}
 	v.Bytes, v.Seconds = read.Load(), time.Since(began).Seconds()
 	c.result.Counts.Bytes, c.result.Verified = v.Bytes, v
-	c.noteUnchecked("regions, order and meaning of the records, decoding of raft log entries, snapshots " +
-		"and uploaded tables: left out by a check of the checksums")
+	unchecked := "decoding of raft log entries, snapshots and uploaded tables"
+	if !c.regionsRead {
+		unchecked = "regions, order and meaning of the records, " + unchecked
+	}
+	c.noteUnchecked(unchecked + ": left out by a check of the checksums")
 	return nil
 }
 

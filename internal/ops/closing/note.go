@@ -65,6 +65,8 @@ type Notes struct {
 // notePattern also matches closing-CLUSTER.json, the name up to release 0.9.
 const notePattern = "closing-*.json"
 
+const maxNoteSize = 64 << 20
+
 // newPath returns the file for the first note of a deployment.
 func (ns Notes) newPath(n Note) string {
 	owner := sha256.Sum256(fmt.Append(nil, n.Deployment, n.URL, n.Dirs))
@@ -76,15 +78,15 @@ func (ns Notes) list() (all []Note) {
 	if ns.Dir == "" {
 		return nil
 	}
-	const maxSize = 64 << 20
 	names, _ := ns.FS.List(ns.Dir)
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		if isNote, _ := path.Match(notePattern, name); !isNote {
 			continue
 		}
 		n := Note{File: path.Join(ns.Dir, name)}
-		if b, err := fsys.ReadText(ns.FS, n.File, maxSize); err == nil &&
+		if b, err := fsys.ReadText(ns.FS, n.File, maxNoteSize); err == nil &&
 			json.Unmarshal(b, &n) == nil {
+			n.Steps = slices.DeleteFunc(n.Steps, needsNoNote) // older releases noted more
 			all = append(all, n)
 		}
 	}
@@ -123,9 +125,7 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 		}
 		n.File = old.File
 		for _, s := range ns.dropDiscarded(old) {
-			// A later repair has read the old rows, or has steps of its own for them.
-			isOutdated := s.Reread != nil && old.RepairID != n.RepairID ||
-				len(s.Feeds) > 0 && hasFeeds
+			isOutdated := len(s.Feeds) > 0 && hasFeeds
 			if !isOutdated && !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
 				return len(s.Feeds) == 0 && slices.Equal(newer.Commands, s.Commands) &&
 					(!IsUnseen(s) || newer.What == s.What)
@@ -141,11 +141,6 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 	if ns.Dir == "" {
 		return nil
 	}
-	for _, s := range n.Steps {
-		if s.Reread != nil { // so that a check of any of these stores finds the note
-			n.Dirs = slices.Concat(n.Dirs, s.Reread.Dirs)
-		}
-	}
 	n.Dirs = slices.Compact(slices.Sorted(slices.Values(n.Dirs)))
 	for _, file := range []*string{&n.CACert, &n.Cert, &n.Key} {
 		*file, _ = fsys.Abs(*file) // "" stays ""
@@ -158,14 +153,18 @@ func (ns Notes) write(n Note) error {
 	if len(n.Steps) == 0 {
 		n.Counts = nil
 	}
-	b, err := json.Marshal(n)
+	return ns.writeJSON(n.File, n)
+}
+
+func (ns Notes) writeJSON(file string, content any) error {
+	b, err := json.Marshal(content)
 	if err != nil {
 		return err
 	}
 	if err := ns.FS.MkdirAll(ns.Dir, 0o700); err != nil {
 		return err
 	}
-	return fsys.ReplacePrivate(ns.FS, n.File, ".tmp", b)
+	return fsys.ReplacePrivate(ns.FS, file, ".tmp", b)
 }
 
 func countRoles(nodes deploy.Nodes) map[deploy.Role]int {

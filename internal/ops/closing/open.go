@@ -28,7 +28,7 @@ func IsUnseen(s restart.Step) bool {
 // needsNoNote tells whether status finds by itself that a step is open.
 func needsNoNote(s restart.Step) bool {
 	return s.Discards || s.SavesRows || s.RunsResume || s.Kind == restart.KindStartClients ||
-		s.Kind == restart.KindComplete
+		s.Kind == restart.KindComplete || s.Reread != nil
 }
 
 // Deployment is the cluster of --tiup or --kube, as it is now.
@@ -127,8 +127,6 @@ func (n Note) listOpen(pd *pdstate.ClusterState, d Deployment,
 				open = append(open, left)
 			}
 			continue
-		case s.Reread != nil:
-			s = rereadOf(*s.Reread, nodes)
 		case d == nil:
 			continue
 		case s.Kind == restart.KindForget:

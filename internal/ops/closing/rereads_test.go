@@ -2,7 +2,6 @@ package closing
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
@@ -29,31 +29,25 @@ func (onlyPD) FindShortfall(context.Context, *pdstate.ClusterState) (s pdclient.
 func TestRereadsStayOpenUntilTheyAreDone(t *testing.T) {
 	notes := Notes{FS: memfs.New(vfs.NewMem()), Dir: "/cache"}
 	both := []string{"/a", "/b"}
-	note := Note{ClusterID: 1, Subject: Subject{RepairID: "quick", Dirs: both[:1]},
-		Steps: []restart.Step{restart.Reread{Command: restart.RereadChecksums, Dirs: both}.Step(),
-			restart.Reread{Command: restart.RereadReplicas, Dirs: both}.Step()}}
+	u := undo.Unread{RepairID: "quick", Dirs: both}
 	expect := func(err error, want ...string) {
 		t.Helper()
 		var got []string
-		for _, n := range notes.Find(note.Subject) {
-			open, findErr := notes.FindOpen(t.Context(), n, onlyPD{}, nil)
-			err = errors.Join(err, findErr)
-			for _, s := range open.Steps {
-				got = append(got, strings.TrimPrefix(s.Run.String(), "tikv-repair "))
-			}
+		for _, r := range notes.ListRereads(u) {
+			got = append(got, strings.TrimPrefix(r.Step().Run.String(), "tikv-repair "))
 		}
 		if err != nil || !slices.Equal(got, want) {
 			t.Errorf("open: %q, %v; want %q", got, err, want)
 		}
 	}
-	const compare = "compare /a /b"
-	expect(notes.Save(note, nil), "check --checksums /a /b", compare)
-	expect(notes.CloseReread(restart.RereadChecksums, both[1:]), "check --checksums /a", compare)
-	expect(notes.CloseReread(restart.RereadChecksums, both[:1]), compare)
-	expect(notes.CloseReread(restart.RereadReplicas, []string{"/a", "/c"}), compare)
-	expect(notes.CloseReread(restart.RereadReplicas, both))
+	const check, compare = "check --checksums /a /b", "compare /a /b"
+	expect(nil, check, compare)
+	expect(notes.CloseReread(u, restart.RereadChecksums, both[1:]), "check --checksums /a", compare)
+	expect(notes.CloseReread(u, restart.RereadChecksums, both[:1]), compare)
+	expect(notes.CloseReread(u, restart.RereadReplicas, []string{"/a", "/c"}), compare)
+	expect(notes.CloseReread(u, restart.RereadReplicas, []string{"/b", "/c"}), compare)
+	expect(notes.CloseReread(u, restart.RereadReplicas, both))
 
-	expect(notes.Save(note, nil), "check --checksums /a /b", compare)
-	note.RepairID, note.Steps = "full", nil
-	expect(notes.Save(note, nil))
+	u.RepairID = "later"
+	expect(nil, check, compare)
 }

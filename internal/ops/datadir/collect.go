@@ -29,6 +29,8 @@ type CollectArgs struct {
 	Answer                      *agent.PlanFile
 	PD                          []*report.PDReport
 	PDDirs                      []string
+	// OnlyIdentifies: no plan will be made from the report.
+	OnlyIdentifies bool
 }
 
 // options returns the options with which one store writes its report. With --answer, the store
@@ -39,6 +41,7 @@ func (c CollectArgs) options(a *Opener) (ro agent.CollectOptions) {
 	ro.ToTS, ro.Consistent, ro.SafePoint = c.ToTS, c.Consistent, c.SafePoint
 	ro.Host, _ = os.Hostname() // only for people: collect goes on without it
 	if c.Answer == nil {
+		ro.Probes = !c.OnlyIdentifies
 		return ro
 	}
 	p := c.Answer.Plan

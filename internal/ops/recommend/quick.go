@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
-	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
 
@@ -48,7 +47,7 @@ func (c *recommender) advisesQuick() bool {
 // adviseQuick says what --quick leaves out, if the command has that flag. slower is the alternative
 // without it.
 func (c *recommender) adviseQuick() (risk, slower hint.Message) {
-	const leftOut = "finds no damage and no difference in old SSTs. " + choice.QuickRisk
+	const leftOut = "leaves old SSTs unread"
 	if slices.Contains(hint.FlagNames(c.FlagsSharedWith("recover")), "quick") {
 		return hint.Words("with --quick, the command " + leftOut), nil
 	}
@@ -64,8 +63,8 @@ func (c *recommender) adviseQuick() (risk, slower hint.Message) {
 	if c.HasRunningStore() { // only a dry run knows how much --quick reads
 		quick = "a minute or more"
 	}
-	return hint.Say("with --quick, the command takes %s, and %s. resume says how to read the "+
-			"SSTs later", quick, leftOut),
+	return hint.Say("with --quick, the command takes %s, and %s. status says how to read "+
+			"them later", quick, leftOut),
 		hint.Say("or without --quick: read the SSTs first, in %s",
 			humanize.RoughDuration(c.ReadTime+readingLogs))
 }

@@ -34,8 +34,7 @@ func (r Reread) Step() Step {
 	run := commandOn(string(r.Command), r.Dirs)
 	step := Step{Kind: KindAfter, Reread: &r, Run: run, Commands: []string{run.String()},
 		What: "Look for damage in the old data that --quick has skipped",
-		Why: "this verifies all SSTs while TiKV runs. To find missing values, too, check needs a " +
-			"stopped store"}
+		Why:  "TiKV may run. status lists this step until it has passed"}
 	if r.Command == RereadReplicas {
 		step.What = "Compare the replicas"
 		step.Why = "--quick has not compared all rows. TiKV may run"

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/salvage"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -34,6 +35,8 @@ type CollectOptions struct {
 	Say      func(format string, args ...any)
 	// Healed tells whether Plan heals a store. If it is nil, Collect heals any damaged store.
 	Healed func(store uint64) bool
+	// Probes: the report is for a repair, so Quick still reads the records of the raft logs.
+	Probes bool
 	// Strict makes Collect fail at damage. It is set if Plan is a rewind, and heals no store.
 	Strict bool
 	// Plan is the plan whose questions the store answers; nil for a first report.
@@ -119,6 +122,12 @@ func (s *openedStore) healAndWrite(ctx context.Context, out io.Writer, o Collect
 	if o.Healed == nil || o.Healed(s.Ident.StoreID) {
 		if err := s.salvage(o.Threads, o.reading(), nil); err != nil {
 			return err
+		}
+	}
+	if o.Probes && s.unread {
+		p, err := s.probe(cmp.Or(o.SafePoint, mvcc.MaxTS), o.Threads)
+		if err != nil || p.Damaged {
+			return cmp.Or(err, ErrDamageMet)
 		}
 	}
 	o.AfterPlan = s.answererAfterPlan(ctx, o, memory)

@@ -54,7 +54,7 @@ type Repair struct {
 	// store id. The guard holds no vote of its own: any other value that differs may be the right
 	// one.
 	Outvoted map[uint64][]keyrange.Span
-	// Quick skips the replicas that stay as learners, with all entries of their leader.
+	// Quick skips the replicas that stay as learners, and catch up from their leader's log.
 	Quick bool
 }
 

@@ -87,8 +87,9 @@ func (g *checker) equalsKeepers(c *comparison) bool {
 	return wasCompared(c.deleted) && c.deleted.commitIndex() <= equal.Index
 }
 
-// staysAsLearner tells whether the store keeps its replica as it is, beside one keeper with the
-// same log. That leader has no cause to replace it by a snapshot, so no row is deleted.
+// staysAsLearner tells whether the store keeps its replica as it is, beside one keeper whose log
+// has all entries that it lacks. That leader has no cause to replace it by a snapshot, so no row is
+// deleted.
 func (c *comparison) staysAsLearner() bool {
 	learner := replicaOn(c.replicas, c.from.StoreID, afterRepair)
 	if c.keepsReplica || learner == nil || len(c.serving) != 1 {
@@ -102,7 +103,9 @@ func (c *comparison) staysAsLearner() bool {
 		return false
 	}
 	own, its := learner.action.New, leader.action.New
-	return own.Applied == its.Applied && own.Last == its.Last && own.LastTerm == its.LastTerm
+	hasSameEnd := own.Last == its.Last && own.LastTerm == its.LastTerm
+	isPrefix := own.Last < its.Last && own.LastTerm <= its.LastTerm
+	return (hasSameEnd || isPrefix) && own.Applied >= its.Truncated.Index
 }
 
 // appendCandidates appends the stores to consider for the span that has these replicas.

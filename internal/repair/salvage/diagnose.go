@@ -46,6 +46,18 @@ func (h *Plan) diagnose(threads int, forMend bool) error {
 	return h.ReadRegions(threads)
 }
 
+// SeemsDamaged tells whether All would find something to heal even without reading a row: in the
+// region records, the raft store, or the list of SSTs.
+func SeemsDamaged(s *scan.Store, threads int) (bool, error) {
+	h := &Plan{Store: s}
+	if err := cmp.Or(s.FindUnlisted(), h.findBadStates(), h.ReadRegions(threads)); err != nil {
+		return false, err
+	}
+	const forMend = false
+	hasLeftovers, err := h.hasOnlyLeftovers(forMend)
+	return hasLeftovers || h.Damaged(), err
+}
+
 // listFileChanges lists the damaged SSTs to write again (h.SSTs), the files to remove, and those to
 // save in the backup. It does not read intactSSTs again.
 func (h *Plan) listFileChanges(threads int, intactSSTs map[uint64]bool) error {

@@ -68,7 +68,11 @@ type State struct {
 	NoSQL bool `json:"sql_unavailable,omitempty"`
 	// Stopped: TiKV has run since the repair, but no store of the deployment runs now.
 	Stopped bool `json:"stores_stopped,omitempty"`
-	Pending `json:"-"`
+	// Unread is about a repair with --quick. OpenReads are the commands that have yet to read its
+	// old data. Only status sets them.
+	Unread    Unread   `json:"-"`
+	OpenReads []string `json:"open_reads,omitempty"`
+	Pending   `json:"-"`
 	// Coverage is about the newest finished repair of the cluster. Holders has the stores that have
 	// finished a repair, by its id.
 	Coverage Coverage            `json:"-"`
@@ -148,6 +152,7 @@ func StateAt(dirs []*DirStatus, place relocation.Status) State {
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.LossSummary = mergeLosses(dirs, r.RepairID)
 	s.HasClusterRepair = r.phase == Done && slices.ContainsFunc(dirs, hasFreshClusterRepair)
+	s.Unread = findUnread(dirs)
 	s.Pending = r.findPending(s, place)
 	s.Coverage, s.Holders, s.Surveyed = findCoverage(all), findHolders(dirs), listSurveyed(dirs)
 	return s

@@ -115,6 +115,8 @@ type Decisions struct {
 	Quick                      bool
 	// CarriesRows: a store gets rows or log entries from another one.
 	CarriesRows bool
+	// DeletesReplicas: the plan makes a replica a tombstone.
+	DeletesReplicas bool
 	// OldPD: the plan was made with a directory of PD that is behind a store.
 	OldPD  bool
 	ByHand []plan.ByHand
@@ -127,6 +129,9 @@ func decisionsOf(p *plan.Plan) *Decisions {
 		Outdated: p.Outdated != "", ByHand: p.ByHand, Forced: p.Forced, OldPD: p.HasOldPD()}
 	for _, s := range p.Stores {
 		d.Stores = append(d.Stores, s.StoreID)
+		// Tombstones come first, and even a short plan has the first action.
+		d.DeletesReplicas = d.DeletesReplicas ||
+			len(s.Actions) > 0 && s.Actions[0].Kind == plan.ActionTombstone
 		if !s.Idle() {
 			d.Changes = append(d.Changes, s.StoreID)
 		}

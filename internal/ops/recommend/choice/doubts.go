@@ -168,6 +168,3 @@ func suspectedTables(p *plan.Plan, until mvcc.TS) (ids []string) {
 	}
 	return slices.Compact(ids) // the ranges of a table are neighbours
 }
-
-// QuickRisk is the loss that --quick can add if a region has only one replica left.
-const QuickRisk = "If one is damaged, only a full repair can restore its rows from the raft log"

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
+)
+
+var printedReread = regexp.MustCompile(`\$ tikv-repair (check --tiup prod --checksums|compare)`)
+
+// servingAfterQuick returns a lost site after recover --quick and resume, while its servers run.
+// damage gets the stores before the repair.
+func servingAfterQuick(t *testing.T, damage func(prod)) prod {
+	pd := playPD(t)
+	pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:] // PD runs
+	p := newLostSite(t, pd.URL)
+	damage(p)
+	p.want(0, recoverSite, "Old data was not read", "status --tiup prod")
+	p.want(0, "status", "Still open, when TiKV serves", "Old data is still unread")
+	p.want(0, "clean h1")
+	pd.tikvStopped()
+	p.want(0, "resume", "check --tiup prod --checksums", "tikv-repair compare")
+	for _, dir := range strings.Fields(twoStores) {
+		if err := many.Start(memfs.New(p.far), dir); err != nil {
+			t.Fatal(err)
+		}
+	}
+	p.running = []string{"/store", "/pd"}
+	return p
+}
+
+// openReads returns the readings that status lists. Its text and its JSON must agree.
+func (p prod) openReads() (commands []string) {
+	p.t.Helper()
+	text, _ := p.want(0, "status")
+	raw, _ := p.want(0, "status --json")
+	var doc map[string][]struct {
+		State struct {
+			OpenReads []string `json:"open_reads"`
+		} `json:"cluster_state"`
+	}
+	decoder := json.NewDecoder(strings.NewReader(raw[strings.Index(raw, "{"):]))
+	if err := decoder.Decode(&doc); err != nil {
+		p.t.Fatal(err, raw)
+	}
+	for _, repairs := range doc {
+		if len(repairs) > 0 {
+			commands = repairs[0].State.OpenReads
+		}
+	}
+	if n := len(printedReread.FindAllString(text, -1)); n != len(commands) {
+		p.t.Fatalf("--json has %q, and the text:\n%s", commands, text)
+	}
+	for i, c := range commands {
+		if !strings.Contains(text, "$ "+c+" ") {
+			p.t.Errorf("the text lacks %s:\n%s", c, text)
+		}
+		commands[i] = strings.NewReplacer("tikv-repair ", "", " --tiup prod", "").Replace(c)
+	}
+	return commands
+}
+
+func TestOldDataStaysOpenUntilItIsRead(t *testing.T) {
+	p := servingAfterQuick(t, func(prod) {})
+	commands := p.openReads()
+	if len(commands) != 2 {
+		t.Fatalf("open: %q", commands)
+	}
+	for i, command := range commands {
+		p.want(1, "discard", "old-data-unread")
+		p.want(0, command)
+		if open := p.openReads(); !slices.Equal(open, commands[i+1:]) {
+			t.Errorf("after %s: %q", command, open)
+		}
+	}
+	p.want(0, "discard")
+}
+
+// No checksum shows that a value is missing, and no other replica does.
+func TestDeferredCheckFindsAMissingValue(t *testing.T) {
+	p := servingAfterQuick(t, func(p prod) {
+		for _, dir := range strings.Fields(twoStores) {
+			must(many.AddSST(memfs.New(p.far), dir, 6, time.Unix(1, 0), []report.Record{{
+				CF: scan.CFWrite, Key: mvcc.DataKey([]byte("y"), 6),
+				Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 5}.Append(nil)}}))
+		}
+	})
+	check := p.openReads()[0]
+	p.want(1, check, "lost-value")
+	if open := p.openReads(); open[0] != check {
+		t.Errorf("open: %q", open)
+	}
+	p.want(1, "discard", "old-data-unread")
+	p.want(0, "discard --force=old-data-unread")
+}
+
+func TestEarlyDiscardKeepsDeletedReplicas(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
+	w := withPDs{t, fixtures.Clone(t, mem)}
+	w.run(0, recoverSurvivors)
+	w.run(0, "discard --yes"+twoStores)
+	w.run(0, "status"+twoStores, "check --checksums"+twoStores, "compare"+twoStores)
+
+	w = withPDs{t, mem}
+	w.run(0, recoverSurvivors+" --tombstone 6@4", "1 replica deleted")
+	w.run(1, "discard --yes"+twoStores, "old-data-unread")
+}
+
+func TestStartAfterQuickReadsNoOldRows(t *testing.T) {
+	t.Parallel()
+	const rows = 5000
+	resume := "resume -n --isolate --pd-url " + silentURL() + " /pd" + twoStores
+	for name, lines := range map[string][]string{
+		"recover": {recoverSurvivors, "status" + twoStores, resume},
+		"files": {"collect --quick --pd /pd -o /report" + twoStores,
+			"plan --failed-stores 1,5,9 -o /plan /report",
+			"collect --answer /plan -o /answers" + twoStores,
+			"plan --failed-stores 1,5,9 -o /plan /report /answers",
+			"apply --yes --plan /plan" + twoStores, "release --yes --plan /plan" + twoStores,
+			resume},
+	} {
+		read := func(rows int) (bytes []int64) {
+			fs := withIdleRows(t, "multi5-lost3", strings.Fields(twoStores), rows,
+				fixtures.WithPD())
+			for _, line := range lines {
+				var out strings.Builder
+				env := memEnv(nil, &out, &out)
+				env.FS = fs
+				if status := newApp(env).Run(t.Context(), strings.Fields(line)); status != 0 {
+					t.Fatalf("%s: status %d\n%s", line, status, &out)
+				}
+				bytes = append(bytes, fs.Bytes.Swap(0))
+			}
+			return bytes
+		}
+		few, more := read(rows/10), read(rows)
+		t.Log(name, few, more)
+		for i, line := range lines {
+			if n := more[i] - few[i]; n > 2*rows*idleRowBytes/50 {
+				t.Errorf("%s reads %d bytes of the old rows", line, n)
+			}
+		}
+	}
+}
