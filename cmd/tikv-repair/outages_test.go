@@ -55,6 +55,12 @@ func TestTiredOutages(t *testing.T) {
 	simulate(t, fmt.Sprint("tired:1-", fixtures.Sample(24, 200)))
 }
 
+// TestQuickOutages repairs each outage with and without --quick.
+func TestQuickOutages(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("quick:1-", fixtures.Sample(12, 100)))
+}
+
 // TestOutagesWithAHotRow plays outages whose faults aim at a row with over a thousand versions.
 func TestOutagesWithAHotRow(t *testing.T) {
 	fixtures.Long(t)
@@ -391,6 +397,20 @@ func TestSeedsOfExcuses(t *testing.T) {
 		"GC is one minute behind, and nobody tells that":         "12600726",
 		"no raft log refutes the wrong value of a majority":      "tired:42",
 		"GC has left a row of a dropped table without its value": "reading:12210021/1,2,3,4",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}
+
+func TestSeedsOfQuickRepairs(t *testing.T) {
+	for name, seed := range map[string]string{
+		"a rewind cuts the log that has a bad block's rows": "noddl:nolull:quick:67/4",
+		"the same, with two survivors":                      "nolull:quick:55/1,2",
+		"a rewind cuts the log that has a missing value":    "young:nolull:quick:15/1,2,5,4",
+		"a deleted replica has the deciding vote":           "young:nolull:quick:57",
+		"only the damaged store is searched":                "young:quick:8",
+		"the only survivor lacks an old value":              "young:nolull:quick:52",
+		"GC has taken a value after the known safe point":   "noddl:quick:50/1,2,3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

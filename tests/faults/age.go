@@ -30,6 +30,8 @@ type age struct {
 	hasLastID bool
 	// hasLedger: the hot rows are those of ledger.go.
 	hasLedger bool
+	// hasOldRows: the origin has the rows of oldrows.go.
+	hasOldRows bool
 	// largeRows: the long values are those of large.go.
 	largeRows bool
 	// valuesFirst: GC has deleted the long values of old versions, and not yet these versions.

@@ -15,6 +15,7 @@
 //	tired.go     a person who pastes any printed command, in any order
 //	flaky.go     reads that fail once, and must not change the plan
 //	ignored.go   reset and --quick must not go on over damage that they meet
+//	quick.go     --quick must save what a full repair saves; oldrows.go has its faults
 //	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
 //	excuses.go   the keys and times for which a flag or a warning excuses a wrong row
 //	simulate.go  runs seeds, and shrinks one that fails; story.go tells what a seed draws

@@ -73,6 +73,7 @@ var originCache sync.Map // originKey → func() *origin
 type originKey struct {
 	fixture     string
 	splitSchema bool
+	hasOldRows  bool
 }
 
 func originOf(t testing.TB, key originKey) *origin {
@@ -108,6 +109,10 @@ func readOrigin(t testing.TB, key originKey) *origin {
 	o.readStores(t)
 	if key.splitSchema {
 		o.splitSchema(t)
+		o.readStores(t)
+	}
+	if key.hasOldRows {
+		o.addOldRows(t)
 		o.readStores(t)
 	}
 	return o

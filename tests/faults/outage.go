@@ -153,6 +153,7 @@ const (
 	ofShared
 	ofAftermath
 	ofCounter
+	ofOldRows
 )
 
 // stream returns the random numbers for one part of the outage of a seed.
@@ -161,7 +162,7 @@ func stream(seed, part uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, pa
 // drawOutage makes the outage of a seed, from one of some fixtures.
 func drawOutage(t testing.TB, seed uint64, a age, fixtures []string) *outage {
 	r := stream(seed, ofLife)
-	from := originKey{choose(r, fixtures), a.splitSchema}
+	from := originKey{choose(r, fixtures), a.splitSchema, a.hasOldRows}
 	if a.splitSchema && oneIn(r, 2) {
 		from.fixture = wideFixture
 	}

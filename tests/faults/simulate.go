@@ -48,6 +48,9 @@ func play(t testing.TB, o *outage, program Program) (out played) {
 	case tired:
 		out.ending = p.workTired(stream(o.seed, ofSteps))
 		return out
+	case quick:
+		out.ending = p.workQuickly()
+		return out
 	}
 	if len(p.landed) == 0 {
 		p.judgeCheck()
@@ -134,6 +137,8 @@ const (
 	tired Variant = "tired:"
 	// shared: most replicas have the same fault. See shared.go.
 	shared Variant = "shared:"
+	// quick: the outage is repaired with and without --quick. See quick.go.
+	quick Variant = "quick:"
 )
 
 // These prefixes begin the text of Seeds that have the field of the same name set.
@@ -158,7 +163,7 @@ func (s Seeds) ageOf(seed uint64) age {
 // draw makes the outage of one of the seeds.
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	a, from := s.ageOf(seed), origins
-	a.hasLedger, a.largeRows = s.Variant == reading, s.Large
+	a.hasLedger, a.largeRows, a.hasOldRows = s.Variant == reading, s.Large, s.Variant == quick
 	isPartial := s.Variant == serving || s.Variant == weighing
 	if isPartial {
 		a.hasLastID, from = true, []string{wideFixture}
@@ -191,8 +196,11 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	if s.Variant == shared {
 		o.shareFault(stream(seed, ofShared))
 	}
+	if s.Variant == quick {
+		o.aimAtOldRows(stream(seed, ofOldRows))
+	}
 	o = o.without(s.Without)
-	if s.Variant == "" || s.Variant == flaky || s.Variant == shared {
+	if slices.Contains([]Variant{"", flaky, shared, quick}, s.Variant) {
 		return o
 	}
 	return o.pasting(s.pdURL)
@@ -238,7 +246,7 @@ func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
 	text, s.Hot = strings.CutPrefix(text, hotPrefix)
 	for _, v := range []Variant{pasting, badLinks, serving, weighing, flaky, reading, tired,
-		shared} {
+		shared, quick} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
 			text, s.Variant = rest, v
 			break
