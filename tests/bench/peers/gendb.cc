@@ -1,11 +1,10 @@
-// gendb DIR [keys=N] [versions=N] [value=BYTES] [recent=N] [model=N] [locks=N] [file=BYTES] [mem=BYTES] [bottom=lz4|zstd] [schema=1] [store=N stores=M]
+// gendb DIR [keys=N] [versions=N] [value=BYTES] [recent=N] [model=N] [locks=N] [file=BYTES] [mem=BYTES] [bottom=lz4|zstd] [schema=1]
 //
 // Writes a TiKV-shaped data directory with real RocksDB: db/ and raft/, one region over everything. The rows are written version by
 // version in shuffled order and compacted as RocksDB sees fit; the last part stays in the write-ahead log, and the process exits
 // without closing, as a killed TiKV does. recent=N writes N more versions of a hot tenth of the rows, a month after everything else has
 // been compacted, so that they lie in the top levels only. model=N: the hot rows, and the rows with locks, are those of a store of N rows.
 // schema=1: the values are rows of TiDB, and the tables 100 to 107 have a schema.
-// store=N stores=M: the store N of M, each with a replica of the region.
 // Prints the highest commit_ts after each round of versions.
 #include "tikvlike.h"
 
@@ -32,22 +31,19 @@ static std::string Local(int kind, uint64_t region, int suffix) {
 }
 
 // Identity:  StoreIdent, RegionLocalState, RaftApplyState, RaftLocalState of one store with region 2 over the whole key space.
-static void Identity(const std::string& dir, DB* db, std::vector<ColumnFamilyHandle*>& h, uint64_t store, uint64_t stores) {
+static void Identity(const std::string& dir, DB* db, std::vector<ColumnFamilyHandle*>& h) {
   WriteOptions wo;
-  std::string ident, epoch, region, state, truncated, apply, hard, raft;
+  std::string ident, epoch, peer, region, state, truncated, apply, hard, raft;
   PB(&ident, 1, 7000000000000000001ull);
-  PB(&ident, 2, store);
+  PB(&ident, 2, 1);
   Must(db->Put(wo, h[0], std::string{1, 1}, ident));
   PB(&epoch, 1, 1);
   PB(&epoch, 2, 1);
   PB(&region, 1, 2);
   PB(&region, 4, epoch);
-  for (uint64_t i = 1; i <= stores; i++) {
-    std::string peer;
-    PB(&peer, 1, 2 + i);
-    PB(&peer, 2, i);
-    PB(&region, 5, peer);
-  }
+  PB(&peer, 1, 3);
+  PB(&peer, 2, 1);
+  PB(&region, 5, peer);
   PB(&state, 2, region);
   Must(db->Put(wo, h[3], Local(3, 2, 1), state));
   PB(&truncated, 1, 5);
@@ -129,7 +125,7 @@ int main(int c, char** v) {
   uint64_t ts = 430315739761082369ull;
   Tso = ts;
   DB* db = Open(dir + "/db", &h, true, a.shape());
-  Identity(dir, db, h, a.num("store", 1), a.num("stores", 1));
+  Identity(dir, db, h);
   std::mt19937_64 rng(42);
   WriteOptions wo;
   std::string pool(1 << 20, 0);
