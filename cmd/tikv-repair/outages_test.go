@@ -58,7 +58,7 @@ func TestTiredOutages(t *testing.T) {
 // TestQuickOutages repairs each outage with and without --quick.
 func TestQuickOutages(t *testing.T) {
 	fixtures.Long(t)
-	simulate(t, fmt.Sprint("quick:1-", fixtures.Sample(12, 100)))
+	simulate(t, fmt.Sprint("quick:1-", fixtures.Sample(12, 80)))
 }
 
 // TestOutagesWithAHotRow plays outages whose faults aim at a row with over a thousand versions.

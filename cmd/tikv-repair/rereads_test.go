@@ -2,6 +2,8 @@ package main
 
 import (
 	"encoding/json"
+	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -12,8 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/livestore"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
+	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
 var printedReread = regexp.MustCompile(`\$ tikv-repair (check --tiup prod --checksums|compare)`)
@@ -150,6 +154,25 @@ func TestStartAfterQuickReadsNoOldRows(t *testing.T) {
 			if n := more[i] - few[i]; n > 2*rows*idleRowBytes/50 {
 				t.Errorf("%s reads %d bytes of the old rows", line, n)
 			}
+		}
+	}
+}
+
+// Flushes and compactions go on meanwhile, and must not look like missing values.
+func TestDeferredCheckBesideAWriter(t *testing.T) {
+	fixtures.Long(t)
+	dir := filepath.Join(t.TempDir(), "data")
+	fixtures.CopyToDisk(t, shop.Mem(t), "/data", dir)
+	if status, out := runApp(t, "recover", "--yes", "--quick", "--to-ts", shop.T2.String(),
+		"--safe-point", "1", "--deleted-rows", "none", "--force=most-rows-lost", dir); status != 0 {
+		t.Fatal(status, out)
+	}
+	livestore.Start(t, dir, shop.T3)
+	for range 10 { // in another process, because this one has the lock
+		out, err := exec.Command("tikv-repair", "check", "--checksums", "--verbose",
+			dir).CombinedOutput()
+		if err != nil || !strings.Contains(string(out), "write records") {
+			t.Fatalf("%v\n%s", err, out)
 		}
 	}
 }
