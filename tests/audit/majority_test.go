@@ -145,12 +145,15 @@ func TestGuessIsNoProof(t *testing.T) {
 func TestRecoverAfterQuickRecover(t *testing.T) {
 	t.Parallel()
 	dir := fixtures.Dir(t, "v857-power3", fixtures.WithPD())
-	key, record := oldRow(t)
-	right := valueOf(t, dir, key, "store0")
-	put(t, []string{dir + "/store0"}, record)
-	shorten(t, dir+"/store1/db/CURRENT", 50)
-	const recover = "recover --yes --pd pd store0 store1 store2"
-	want(t, dir, 0, recover+" --quick")
+	key, _ := oldRow(t)
+	key = append(key, 0) // a row that no raft log has
+	const start, commit = 471206263813832706, 471206263868620801
+	put(t, []string{dir + "/store1", dir + "/store2"}, version(key, start, commit))
+	right := valueOf(t, dir, key, "store1")
+	put(t, []string{dir + "/store0"}, version(key, start-1, commit))
+	const recover = "recover --yes --to-ts 471206273762459649 --deleted-rows none --pd pd " +
+		"store0 store1 store2"
+	want(t, dir, 0, recover+" --quick", "Old data was not read")
 	want(t, dir, 0, recover, "odd-replica")
 	if got := valueOf(t, dir, key, "store0 store1 store2"); got != right {
 		t.Errorf("the row is %.60q, and was %.60q", got, right)

@@ -206,9 +206,9 @@ func TestQuickRecover(t *testing.T) {
 		unread bool
 	}{
 		{nil, commit.StateUnchanged, true},
-		// The report meets the block, so all stores are read again, and all their files.
+		// After any damage, all stores are read again, and all their files.
 		{cuts(flip("/store1/db/000024.sst", .4)), commit.StateDryRun, false},
-		{cuts(gone("/store1/db/000024.sst")), commit.StateDryRun, true},
+		{cuts(gone("/store1/db/000024.sst")), commit.StateDryRun, false},
 	} {
 		s := damaged(t, "v857-power3", c.damage)
 		o := s.options(0)
