@@ -123,7 +123,7 @@ func (s *Store) countMismatchedRegions(fs fsys.FS) (n int, err error) {
 	// another search, or share cached state with s.
 	trial.options.Logs = rocks.LogsWhole
 	trial.options.Search = false
-	trial.options.Memo, trial.options.Shared = nil, nil
+	trial.options.Memo = nil
 	trial.options.History = false
 	trial.options.Strays = false
 	trial.options.NoRegions = true

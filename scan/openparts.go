@@ -29,6 +29,13 @@ type PartError struct {
 // An error does not mean damage: another process uses the store, or the directory for temporary
 // files cannot be used.
 func OpenParts(fs fsys.FS, l *engine.Layout, o Options) (*Store, []PartError, error) {
+	if h := o.Held; h.mayLend(l, o) && h.hasViewFor(o) { // a full check follows a quick one
+		h.isLent, h.store.Regions = true, nil
+		return h.store, nil, nil
+	}
+	if err := o.Held.Release(); err != nil {
+		return nil, nil, err
+	}
 	locks, err := l.Lock(fs, o.Mode)
 	if err != nil {
 		return nil, nil, err
@@ -56,6 +63,9 @@ func OpenParts(fs fsys.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 		if err != nil {
 			failed = append(failed, PartError{part.name, part.without, err})
 		}
+	}
+	if o.Sums != nil && s.DB != nil && s.checkFamilies() == nil {
+		s.trackSums() // its border decides how a pass computes the sums
 	}
 	// Look for signs of missing files that RocksDB's own files do not show.
 	if err := s.findLostFiles(); err != nil {

@@ -30,10 +30,6 @@ func (s *Store) openRaft() error {
 	if s.Raft != nil || !needed {
 		return nil
 	}
-	if sh := s.shared(); sh != nil {
-		sh.opening.Lock()
-		defer sh.opening.Unlock()
-	}
 	s.intactLogs = new(sync.Map)
 	if s.Layout.Raft == engine.RaftEngine {
 		return s.openRaftEngine()
@@ -51,10 +47,7 @@ func (s *Store) openRaftEngine() error {
 	// since, Open reads only the new ones. Reopen provides such an engine in s.raftBefore.
 	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.options.SkipDamage,
 		Before: s.raftBefore, Threads: s.logThreads(), OnDamage: s.options.OnDamage}
-	memo, shared := s.options.Memo, s.shared()
-	if shared != nil {
-		memo = &shared.memo
-	}
+	memo := s.options.Memo
 	if memo != nil {
 		o.Before = memo.raft
 		// Cached entries may take an eighth of the memory. A Memory of 0 means no limit.
@@ -73,12 +66,6 @@ func (s *Store) openRaftEngine() error {
 	if memo != nil {
 		memo.raft = e
 	}
-	if shared != nil {
-		if e.IsAsBefore() {
-			s.intactLogs = shared.intactLogs
-		}
-		shared.intactLogs = s.intactLogs
-	}
 	return nil
 }
 
@@ -90,9 +77,6 @@ func (s *Store) openRaftDB() (err error) {
 		SkipDamage: s.options.SkipDamage, Manifest: s.options.Manifest, Logged: true,
 		OnDamage: s.options.OnDamage,
 		Rebuild:  rebuild.Options{Families: []string{CFDefault}, InfoLog: s.Layout.RaftInfoLog}}
-	if sh := s.shared(); sh != nil {
-		o.Replay = s.prepareReplay(&sh.raftLogs, "raft")
-	}
 	s.RaftDB, err = rocks.Open(s.FS, s.Layout.RaftDir, o)
 	if err != nil {
 		return err

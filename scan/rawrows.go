@@ -161,11 +161,7 @@ func isBareKey(key []byte) bool {
 // eachBareKey calls fn for the bare keys that a chunk of the logs puts, until fn returns false. It
 // reads a spilled chunk without such keys only once.
 func (s *Store) eachBareKey(chunk *rocks.LogChunk, fn func(key []byte) bool) error {
-	known := &s.txnChunks
-	if sh := s.shared(); sh != nil {
-		known = &sh.txnChunks
-	}
-	if _, hasNone := known.Load(chunk); hasNone {
+	if _, hasNone := s.txnChunks.Load(chunk); hasNone {
 		return nil
 	}
 	it, found := chunk.Iter(), false
@@ -180,7 +176,7 @@ func (s *Store) eachBareKey(chunk *rocks.LogChunk, fn func(key []byte) bool) err
 	}
 	err := cmp.Or(it.Err(), it.Close())
 	if err == nil && !found && chunk.IsSpilled() {
-		known.Store(chunk, true)
+		s.txnChunks.Store(chunk, true)
 	}
 	return err
 }

@@ -90,12 +90,10 @@ type Options struct {
 	// Memo passes what one Open has read on to the next Open of the same store. With it, the store
 	// also keeps some raft log entries in memory. It may be nil.
 	Memo *Memo
-	// Shared does the same for all parts of a store that is only read. It may be nil.
-	Shared *Shared
+	// Held may have the store open already, for a reader. It may be nil.
+	Held *Held
 	// Sums gets the sums of the replicas from each pass over all rows. It may be nil.
 	Sums *Sums
-	// Pass gets the result of check's pass over all rows, or has it already. It may be nil.
-	Pass *Pass
 	// StoreID and ClusterID are the identity of a store that has lost it, if both are set.
 	StoreID, ClusterID uint64
 	// Logs and Manifest say how to treat the write-ahead logs and the MANIFEST of the key-value
@@ -162,6 +160,11 @@ type Store struct {
 	// unlistedRead is set by FindUnlisted, so that it searches only once.
 	unlistedRead bool
 
+	// Passed is the part of the reading by check that holds for this view; see Held.
+	Passed Pass
+	// held is set if Close gives the store back.
+	held *Held
+
 	// rowCheck remembers which rows a pass over all rows has left in doubt. It is nil until that
 	// pass calls Checked.
 	rowCheck *rowCheck
@@ -208,6 +211,14 @@ func Open(fs fsys.FS, dir string, o Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
+	if h := o.Held; h.mayLend(l, o) {
+		return h.store.finishOpening(dir, h.lend(fs, l, o))
+	}
+	if o.Mode == fsys.LockExclusive {
+		if err := o.Held.Release(); err != nil {
+			return nil, err
+		}
+	}
 	locks, err := l.Lock(fs, o.Mode)
 	// A fence means that a repair is at work, and not TiKV.
 	if errors.Is(err, errs.ErrInUse) && o.Running != nil && !l.HasPanicMark {
@@ -217,7 +228,12 @@ func Open(fs fsys.FS, dir string, o Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{FS: fs, Layout: l, locks: locks, options: o}
-	if err := s.open(); err != nil {
+	return s.finishOpening(dir, s.open())
+}
+
+// finishOpening returns the result of Open. err is that of opening the parts.
+func (s *Store) finishOpening(dir string, err error) (*Store, error) {
+	if err != nil {
 		s.Close()
 		return nil, withMendAdvice(dir, err)
 	}
@@ -253,6 +269,11 @@ func (s *Store) open() error {
 	if err = s.openDB(o); err != nil {
 		return err
 	}
+	return s.openRest()
+}
+
+// openRest takes the steps of open that follow the key-value database.
+func (s *Store) openRest() error {
 	if err := s.checkFamilies(); err != nil {
 		return err
 	}
@@ -279,12 +300,11 @@ func (s *Store) open() error {
 	if err := cmp.Or(newestLogErr, lostFilesErr); err != nil {
 		return err
 	}
-	// Sums caches the checksums of replicas until their rows change. Track changes from here on,
-	// and begin with the checksums of an earlier pass (Options.Pass), if it has any.
+	// Sums caches the checksums of replicas until their rows change. Track changes from here on.
 	if s.options.Sums != nil {
 		s.trackSums()
-		s.takePassedSums()
 	}
+	s.takePass()
 	return s.recoverLostIdent()
 }
 
@@ -296,12 +316,6 @@ func (s *Store) openDB(o rocks.Options) (err error) {
 		o.Repairs = func() ([]manifest.Replaced, error) {
 			return journal.Replaced(s.FS,
 				s.Layout.Dir)
-		}
-		if sh := s.shared(); sh != nil {
-			sh.opening.Lock()
-			defer sh.opening.Unlock()
-			o.Replay, o.Before = s.prepareReplay(&sh.kvLogs, "kv"), sh.db
-			defer func() { sh.db = s.DB }()
 		}
 		s.DB, err = rocks.Open(s.FS, s.Layout.KVDir, o)
 		return err
@@ -371,8 +385,12 @@ func (s *Store) Reopen(replaced ...uint64) error {
 	return nil
 }
 
-// Close closes all parts and then releases the file locks.
+// Close closes all parts and then releases the file locks, unless the store is Held.
 func (s *Store) Close() error {
+	if s.held != nil {
+		s.held.isLent = false
+		return nil
+	}
 	err := s.closeParts()
 	if s.locks != nil {
 		err = errors.Join(err, s.locks.Close())

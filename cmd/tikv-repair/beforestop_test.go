@@ -176,7 +176,7 @@ func TestCommandsForOneStoreRefuseWhileItRuns(t *testing.T) {
 
 	edit := regionedit.Options{Command: regionedit.Tombstone,
 		Args: regionedit.Args{Regions: []uint64{123456}}}
-	if _, err := regionedit.Rehearse(t.Context(), store, edit); !errors.Is(err, errs.ErrUsage) {
+	if _, err := regionedit.Precheck(t.Context(), store, edit); !errors.Is(err, errs.ErrUsage) {
 		t.Error("an unknown region:", err)
 	}
 	s := must(scan.Open(memfs.New(disk), "/store0", scan.Options{Mode: fsys.LockShared}))
@@ -189,20 +189,20 @@ func TestCommandsForOneStoreRefuseWhileItRuns(t *testing.T) {
 	edit = regionedit.Options{Command: regionedit.SetPeers,
 		Args: regionedit.Args{Regions: []uint64{region.ID}, Peers: append(region.Peers[:0:0], own,
 			raftstate.Peer{ID: 999, StoreID: 77})}}
-	if found, err := regionedit.Rehearse(t.Context(), store, edit); err != nil ||
+	if found, err := regionedit.Precheck(t.Context(), store, edit); err != nil ||
 		len(found) != 1 || found[0].Name != "multi-store" {
 		t.Error("other peers:", found, err)
 	}
 
 	apply := repair.ClusterOptions{Given: must(agent.ReadPlan(fs, "/plan")), Threads: 1,
-		Rehearsal: &repair.DryRun{Patience: time.Minute}}
-	if err := repair.RehearseApply(t.Context(), store, apply); err != nil {
+		Silent: &repair.Silent{Patience: time.Minute}}
+	if err := repair.PrecheckApply(t.Context(), store, apply); err != nil {
 		t.Error("an unchanged store:", err)
 	}
 	if err := many.Start(memfs.New(disk), "/store0"); err != nil {
 		t.Fatal(err)
 	}
-	err := repair.RehearseApply(t.Context(), store, apply)
+	err := repair.PrecheckApply(t.Context(), store, apply)
 	if !errors.Is(err, errs.ErrPlanMismatch) {
 		t.Error("a store that was started:", err)
 	}

@@ -81,7 +81,7 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, o *planOptions, planner pl
 	isNeedless := run.MakesStopNeedless(cmd.Name(), outlook)
 	// A step of the script only stops the servers. It does not know the repair that will follow.
 	if run.Reports != nil && !isNeedless && os.Getenv(scriptStepEnv) == "" {
-		if err := a.rehearseRepair(cmd, o, run, &outlook); err != nil {
+		if err := a.dryRunRepair(cmd, o, run, &outlook); err != nil {
 			return withoutStop(err)
 		}
 	}
@@ -104,9 +104,9 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, o *planOptions, planner pl
 	return a.showOrRefuse(d, screen, outlook.Problems)
 }
 
-// rehearseRepair makes a dry run of recover or reset on the running stores. That needs PD, which
+// dryRunRepair makes a dry run of recover or reset on the running stores. That needs PD, which
 // knows the lost stores and those of TiFlash.
-func (a *app) rehearseRepair(cmd *cobra.Command, o *planOptions, run repair.Running,
+func (a *app) dryRunRepair(cmd *cobra.Command, o *planOptions, run repair.Running,
 	outlook *repair.Outlook) error {
 	ctx, planner := cmd.Context(), run.Plan
 	pd := []*report.PDReport{{Stores: run.PD.Stores}}
@@ -120,11 +120,11 @@ func (a *app) rehearseRepair(cmd *cobra.Command, o *planOptions, run repair.Runn
 	if t := a.deployed; run.LosesStores && run.MayServe { // without them, fewer losses show
 		run.PDRegions, _, _ = deploy.AskRegions(ctx, a.FS, t.Deployment, t.FirstMember())
 	}
-	planner.PlanID = cmd.Name() + "-rehearsal"
+	planner.PlanID = cmd.Name() + "-dry-run"
 	dirs := a.deployed.ArgNodes.Dirs()
-	return a.Rehearse(dirs, func(stores []rpc.Client, r *repair.DryRun) error {
-		return run.Rehearse(ctx, stores, repair.ClusterOptions{Command: cmd.Name(), Plan: planner,
-			Quick: o.quick, Rehearsal: r, Now: run.Now, Threads: a.Threads,
+	return a.DryRunOn(dirs, func(stores []rpc.Client, r *repair.Silent) error {
+		return run.DryRun(ctx, stores, repair.ClusterOptions{Command: cmd.Name(), Plan: planner,
+			Quick: o.quick, Silent: r, Now: run.Now, Threads: a.Threads,
 			Memory: int64(a.Memory), Version: a.Version, Step: a.sayStep}, outlook)
 	})
 }
@@ -143,8 +143,8 @@ func (a *app) checkEditBeforeStop(cmd *cobra.Command, args regionedit.Args, o *e
 		if err := a.checkNotMixed(cmd); err != nil || len(dirs) != 1 {
 			return err
 		}
-		return a.Rehearse(dirs, func(stores []rpc.Client, _ *repair.DryRun) error {
-			found, err := regionedit.Rehearse(cmd.Context(), stores[0], regionedit.Options{
+		return a.DryRunOn(dirs, func(stores []rpc.Client, _ *repair.Silent) error {
+			found, err := regionedit.Precheck(cmd.Context(), stores[0], regionedit.Options{
 				Command: regionedit.Command(cmd.Name()), Args: args, Now: a.Now()})
 			if err != nil {
 				return withoutStop(err)
@@ -172,10 +172,10 @@ func (a *app) checkApplyBeforeStop(ctx context.Context, o *applyOptions) error {
 	if s := a.State(ctx, a.TryReach(dirs)); s.RepairID == p.PlanID && s.Phase != undo.InService {
 		return nil
 	}
-	return withoutStop(a.Rehearse(dirs, func(stores []rpc.Client, r *repair.DryRun) error {
+	return withoutStop(a.DryRunOn(dirs, func(stores []rpc.Client, r *repair.Silent) error {
 		return rpc.Each(ctx, stores, a.Threads, func(ctx context.Context, _ int,
 			s rpc.Client) error {
-			return repair.RehearseApply(ctx, s, repair.ClusterOptions{Given: p, Rehearsal: r,
+			return repair.PrecheckApply(ctx, s, repair.ClusterOptions{Given: p, Silent: r,
 				Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version})
 		})
 	}))

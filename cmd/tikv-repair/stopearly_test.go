@@ -7,35 +7,46 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
+	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
 // checkWithOldRows runs a check of a fixture to whose stores it has added old rows. share is the
 // part of these rows that the check has read.
-func checkWithOldRows(t *testing.T, fixture, stores, flags string, isLarge bool) (screen string,
-	share float64) {
+func checkWithOldRows(t *testing.T, fixture, stores, flags string,
+	prepare func(*term.Env)) (screen string, share float64) {
 	t.Helper()
 	mem := fixtures.Mem(t, fixture, fixtures.WithPD())
 	var files []string
 	for _, dir := range strings.Fields(stores) {
-		files = append(files, must(many.AddOldRows(fixtures.Disk(mem), dir, time.Unix(1, 0)))...)
+		s := must(scan.Open(fixtures.Disk(mem), dir, scan.Options{}))
+		_, hasRegion := s.RegionFinder().Find(mvcc.DataKey([]byte("u"), 1))
+		s.Close()
+		if hasRegion {
+			files = append(files, must(many.AddOldRows(fixtures.Disk(mem), dir, time.Unix(1, 0)))...)
+		}
 	}
 	var out, said strings.Builder
 	e := memEnv(mem, &out, &said)
 	reads := fixtures.CountReads(e.FS)
 	e.FS = reads
-	if isLarge {
-		e.LargeStore = 1
-	}
+	prepare(&e)
 	newApp(e).Run(t.Context(), strings.Fields("check /pd "+flags+" "+stores))
 	var read, size int64
 	const metadata = 32 << 10 // the index and the properties of an SST
 	for _, file := range files {
 		read, size = read+max(0, reads.Of(file)-metadata), size+must(mem.Stat(file)).Size()
 	}
+	if size == 0 {
+		t.Fatal("no store has the region of the old rows")
+	}
 	return out.String(), float64(read) / float64(size)
 }
+
+func allAreLarge(e *term.Env) { e.LargeStore = 1 }
 
 // Without a quorum, large stores get the advice of the full check, with --quick, and stay unread.
 func TestCheckStopsWhenItKnowsEnough(t *testing.T) {
@@ -55,18 +66,16 @@ func TestCheckStopsWhenItKnowsEnough(t *testing.T) {
 	}
 	for fixture, stores := range map[string]string{"v857-power3": "/store0",
 		"bank-lost2-catching-up-1": "/store0", "multi5-lost3": "/store0 /store1"} {
-		run := func(isLarge bool) (r result, share float64) {
-			out, share := checkWithOldRows(t, fixture, stores, "--json", isLarge)
+		run := func(prepare func(*term.Env)) (r result, share float64) {
+			out, share := checkWithOldRows(t, fixture, stores, "--json", prepare)
 			if err := json.Unmarshal([]byte(out), &r); err != nil {
 				t.Fatal(err, out)
 			}
 			return r, share
 		}
-		full, _ := run(false)
-		short, share := run(true)
-		// With two survivors, the guard reads the replicas that the plan replaces. The old rows
-		// are all in one of these.
-		if share > 0.02 && fixture != "multi5-lost3" {
+		full, _ := run(func(*term.Env) {})
+		short, share := run(allAreLarge)
+		if share > 0.02 {
 			t.Errorf("%s: check has read %.3f of the old rows", fixture, share)
 		}
 		if s := short.Stores[0]; full.StoppedEarly || !short.StoppedEarly || !s.Quick ||
@@ -83,8 +92,23 @@ func TestCheckStopsWhenItKnowsEnough(t *testing.T) {
 			t.Errorf("%s: the full check advises\n%+v\nand the short one\n%+v", fixture, full, short)
 		}
 	}
-	screen, _ := checkWithOldRows(t, "v857-power3", "/store0", "", true)
+	screen, _ := checkWithOldRows(t, "v857-power3", "/store0", "", allAreLarge)
 	contains(t, screen, "old rows were NOT checked", "or without --quick")
+}
+
+// If the guard would read too much, check leaves it to the command, and says so.
+func TestCheckSkipsALongGuard(t *testing.T) {
+	t.Parallel()
+	for _, patience := range []time.Duration{time.Minute, time.Nanosecond} {
+		// The plan deletes a replica with the old rows.
+		screen, share := checkWithOldRows(t, "v857-restored3", threeStores, "--quick",
+			func(e *term.Env) { e.Patience = patience })
+		skips := patience == time.Nanosecond
+		if strings.Contains(screen, "If it finds a further loss") != skips || 
+			(share <= 0.02) != skips {
+			t.Errorf("in %v, check has read %.3f of the old rows\n%s", patience, share, screen)
+		}
+	}
 }
 
 func TestCheckWithAQuorumReadsAll(t *testing.T) {
@@ -93,7 +117,7 @@ func TestCheckWithAQuorumReadsAll(t *testing.T) {
 		{"v857-power3", "/store0 /store1", "all regions have a quorum"},
 		{"v857-restored3", threeStores, "--to-ts consistent --quick"},
 	} {
-		screen, share := checkWithOldRows(t, c.fixture, c.stores, "--threads 2", true)
+		screen, share := checkWithOldRows(t, c.fixture, c.stores, "--threads 2", allAreLarge)
 		contains(t, screen, c.says)
 		if share < 0.9 || strings.Contains(screen, "NOT checked") {
 			t.Errorf("%s: check has read the old rows %.2f times\n%s", c.fixture, share, screen)

@@ -49,11 +49,10 @@ type Engine struct {
 	// requestedMode is Options.Mode, or its default.
 	requestedMode Mode
 	past          *historyBuilder // nil unless Options.History has kept it
-	asBefore      bool
 }
 
-// IsAsBefore tells whether Open has found exactly the files of Options.Before.
-func (e *Engine) IsAsBefore() bool { return e.asBefore }
+// ReportDamage replaces Options.OnDamage.
+func (e *Engine) ReportDamage(onDamage func(error)) { e.onDamage = onDamage }
 
 // Tail is the kind of bytes after the last batch of a file.
 type Tail string

@@ -66,7 +66,7 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 	}
 	// past indexes the compacted entries that are still in the files. It covers only the old files.
 	if len(added) == 0 {
-		r.past, r.asBefore = before.past.withEngine(r.Engine), true
+		r.past = before.past.withEngine(r.Engine)
 	}
 	return true, nil
 }

@@ -149,7 +149,7 @@ func (db *DB) Close() error { return errors.Join(db.tables.close(), db.clearLogs
 
 func (db *DB) clearLogs() (err error) {
 	for _, cf := range db.cfs {
-		err = errors.Join(err, cf.log.closeSpilled(cf.log.borrowed))
+		err = errors.Join(err, cf.log.closeSpilled(0))
 		cf.log = Log{mem: &Run{}}
 	}
 	return errors.Join(err, db.spill.clear(progress.Unrefused(db.FS)))

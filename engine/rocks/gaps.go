@@ -215,6 +215,19 @@ func (db *DB) FailAtDamage() error {
 	return db.tables.closeIdle()
 }
 
+// TreatDamage replaces Options.SkipDamage and Options.OnDamage. No iterator may be open.
+func (db *DB) TreatDamage(skip bool, onDamage func(error)) error {
+	db.setDamageOptions(skip, onDamage)
+	return db.tables.closeIdle()
+}
+
+func (db *DB) setDamageOptions(skip bool, onDamage func(error)) {
+	db.tables.skip, db.tables.onDamage = nil, onDamage
+	if skip {
+		db.tables.skip = db.gapRecorder
+	}
+}
+
 // gapRecorder returns the function that the reader of table f calls when it skips damage. The
 // reader reports the keys between After and Last. A nil bound stands for the start or the end of
 // the table, so the key from the MANIFEST replaces it.

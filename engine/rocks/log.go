@@ -24,8 +24,6 @@ type Log struct {
 	closed []*LogChunk
 	// mem is the last chunk. The replay and overlays add their records to it.
 	mem *Run
-	// borrowed counts the first chunks of closed that belong to another Log.
-	borrowed int
 }
 
 // branch returns a log with the same records, whose new records do not reach l. The caller must
@@ -35,7 +33,7 @@ func (l *Log) branch() Log {
 	if !l.mem.Empty() {
 		closed = append(closed, &LogChunk{mem: l.mem, records: l.mem.Len()})
 	}
-	return Log{closed: closed, mem: &Run{}, borrowed: len(closed)}
+	return Log{closed: closed, mem: &Run{}}
 }
 
 // closeSpilled closes the temporary SSTs of a log, from one chunk on.

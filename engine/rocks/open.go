@@ -67,8 +67,6 @@ type Options struct {
 	// Before is an earlier view of the same directory, or nil. The new view reuses its bounds of
 	// SSTs, and does not notice if one of these was damaged since.
 	Before *DB
-	// Replay has the records of the write-ahead logs, or gets them. It may be nil.
-	Replay *SharedReplay
 
 	// joinedPaths is set only by Join, which shows several databases as one. Its table n is the
 	// file joinedPaths[n-1].
@@ -112,10 +110,7 @@ func (db *DB) initTableCache(o Options) {
 	const maxIdle = 256 // SST readers that stay open without a user
 	db.tables = newTableCache(db.FS, maxIdle, db.pathToRead)
 	db.tables.clip = db.joinedPaths != nil // Join shows only a key range of each database
-	db.tables.onDamage = o.OnDamage
-	if o.SkipDamage {
-		db.tables.skip = db.gapRecorder
-	}
+	db.setDamageOptions(o.SkipDamage, o.OnDamage)
 }
 
 // loadFamilies creates the column families of db.State, and fills them from the write-ahead logs.
@@ -150,11 +145,6 @@ func (db *DB) createFamilies() {
 
 // loadLogs gives the families their records of the write-ahead logs, and sets db.Log.
 func (db *DB) loadLogs(o Options) (err error) {
-	if o.Replay != nil && db.Rebuilt == nil {
-		if lent, err := o.Replay.lendTo(db, o); lent || err != nil {
-			return err
-		}
-	}
 	byID := map[uint32]*CF{}
 	for _, cf := range db.cfs {
 		byID[cf.Meta.ID] = cf

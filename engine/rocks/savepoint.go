@@ -15,7 +15,6 @@ func (db *DB) Savepoint() (rollBack func() error) {
 	for _, cf := range db.cfs {
 		saved[cf] = cf.log
 		cf.log = cf.log.branch()
-		cf.log.borrowed = saved[cf].borrowed // Close may come without a rollback
 	}
 	return func() (err error) {
 		for cf, old := range saved {

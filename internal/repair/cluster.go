@@ -53,8 +53,8 @@ type ClusterOptions struct {
 	Memory  int64
 	Now     time.Time
 	Version string
-	// Rehearsal is nil unless `check` makes this dry run.
-	Rehearsal *DryRun
+	// Silent is set for a dry run that the operator has not asked for.
+	Silent *Silent
 	// Foresee shows how long reading all data will take. It is called once, before that reading,
 	// and never with Quick. It may be nil.
 	Foresee func(Forecast)

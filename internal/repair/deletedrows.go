@@ -57,12 +57,12 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 func (d *driver) priceOptions() deletedrows.CountOptions {
 	wish := d.options.DeletedRows
 	o := deletedrows.CountOptions{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
-	// A rehearsal writes no file, so an estimate is enough for a large rewind.
-	o.ListAll = wish.IsDemanded() && d.options.Rehearsal == nil
+	// A silent dry run writes no file, so an estimate is enough for a large rewind.
+	o.ListAll = wish.IsDemanded() && d.options.Silent == nil
 	if wish.File != deletedrows.None {
 		o.SizeLimit = deletedrows.SampleBytes
 	}
-	o.ComparesValues = wish.MaySave(d.isEncrypted()) && d.options.Rehearsal == nil
+	o.ComparesValues = wish.MaySave(d.isEncrypted()) && d.options.Silent == nil
 	o.ComparesPrevious = d.plan.MayBeCollected() || d.replicasDiffer()
 	return o
 }
@@ -119,10 +119,10 @@ func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count) e
 		Note: d.plan.RowsNote, Threads: d.options.Threads, Memory: d.options.Memory}
 	d.rowsFile = job.NewFile(ctx, d.options.DeletedRows)
 	d.rowsFile.Reserved = d.listSpaceNeeded()
-	if d.options.Rehearsal != nil { // to compare with an existing file, it would read all rows
+	if d.options.Silent != nil { // to compare with an existing file, it would read all rows
 		d.rowsFile.Write = func(io.Writer) error { return nil }
 	}
-	path, isWritten, chooseErr := d.rowsFile.Choose(!d.options.DryRun && d.options.Rehearsal == nil)
+	path, isWritten, chooseErr := d.rowsFile.Choose(!d.options.DryRun && d.options.Silent == nil)
 	err := d.noteReceipt(path, chooseErr)
 	if chooseErr == nil && !isWritten {
 		d.result.DeletedRows.Estimate = deletedrows.EstimateFile(count, count.Lines())

@@ -7,6 +7,7 @@
 //	plan.go         collect the reports, and let the planner decide
 //	prepare.go      let each store plan its part; guard.go and loss.go judge what it deletes
 //	deletedrows.go  count the versions that a rewind deletes, and save them
+//	examined.go     for check: stop here, and plan another choice on the open stores
 //	run.go          show, ask, fence, write, examine again, release
 //
 // recover, reset, apply, mend and plan differ only in their mode, and in their stores: for plan,
@@ -41,12 +42,18 @@ type driver struct {
 	// began is the start of the run.
 	began  time.Time
 	stores []*clusterStore // in the order of the command line
+	opening
 	attempt
 
 	// overview is the preview for the operator. It is nil until show has run.
 	overview *Overview
 	// warnedOfMemory keeps a second attempt from repeating that warning.
 	warnedOfMemory bool
+	// staysOpen is set by Examine: only damage makes the driver open the stores again.
+	staysOpen bool
+	// lastForecast and timeOfGuards are for silent dry runs; see dryrun.go.
+	lastForecast Forecast
+	timeOfGuards time.Duration
 }
 
 // attempt is the state of one pass from opening the stores to the preview. planAll clears it before
@@ -56,12 +63,6 @@ type attempt struct {
 	mode mode
 	// result is the result for the caller. The steps add to it, and finish completes it.
 	result *ClusterResult
-	// recalls are the region descriptors that restoreLostRecords has offered to stores which have
-	// lost their own. The plan keeps them, so that a run that continues it offers the same ones.
-	recalls []report.Recall
-	// droppedTails describe incomplete ends of files, which TiKV would drop, too. open collects
-	// them for the overview.
-	droppedTails []string
 	// schema is the SQL schema by which the examination before the repair has skipped dropped
 	// tables; may be nil. updatePlannerInput sets it, so that the last examination skips them, too.
 	schema compare.Schema
@@ -80,6 +81,8 @@ type attempt struct {
 	pdsWithMeta []rpc.Client
 	// guardFinished is set by runGuard if the guard had work to do, and has finished it.
 	guardFinished bool
+	// skipsGuard is set by prepare if a silent dry run has no time for the guard.
+	skipsGuard bool
 	// rowsFile is the file for the rows that the rewind deletes; nil: they are not saved.
 	rowsFile *deletedrows.File
 }
@@ -122,16 +125,25 @@ func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*Clust
 	}
 	d := newDriver(stores, o)
 	defer d.close()
+	return d.run(ctx)
+}
+
+// run plans the repair that d.options ask for, and carries it out.
+func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
+	o := d.options
 	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
 		beforeFence:  d.saveDeletedRows,
 		beforeCommit: d.keepDeletedRows,
 		atOnce:       d.storesAtOnce(),
-		rehearses:    o.Rehearsal != nil,
+		rehearses:    o.Silent != nil,
 		Options:      agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
 	if o.Confirm != nil {
 		run.Confirm = func() (bool, error) { return o.Confirm(d.overview) }
 	}
 	state, err := Run(ctx, run, d.planAll)
+	if err == nil && d.skipsGuard {
+		err = ErrTooLong
+	}
 	d.show()
 	d.finish(state)
 	err = d.explainStop(ctx, d.adviseOnDamage(err))
@@ -144,14 +156,22 @@ func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*Clust
 // errAgain ends an attempt that has changed the options for the next one.
 var errAgain = errors.New("the repair begins again")
 
-// planAll is the Planner of a cluster. It makes another attempt, and opens the stores again, in
-// rare cases: after unexpected damage, or if a step returns errAgain.
+// planAll is the Planner of a cluster.
 func (d *driver) planAll(ctx context.Context, run *Options) ([]*Participant, error) {
+	err := d.repeat(ctx, func() error {
+		run.Refused = nil
+		return d.runAttempt(ctx, run)
+	})
+	return d.members, err
+}
+
+// repeat makes an attempt. It makes another one, and opens the stores again, in rare cases: after
+// unexpected damage, or if a step returns errAgain.
+func (d *driver) repeat(ctx context.Context, steps func() error) error {
 	asked := d.options.Plan
 	for {
 		d.attempt = attempt{result: &ClusterResult{Stores: []*agent.Result{}}}
-		run.Refused = nil
-		err := d.runAttempt(ctx, run)
+		err := steps()
 		if err == nil || errors.Is(err, errAgain) {
 			// A store may have read past damage since its report. The guard would then take the
 			// rows of a bad block for rows that the plan deletes.
@@ -161,25 +181,32 @@ func (d *driver) planAll(ctx context.Context, run *Options) ([]*Participant, err
 		if metDamage && d.mode.retriesOnDamage {
 			d.options.Say("a store is damaged: reading all files")
 			d.options.damageMet, d.options.Quick = err, false
-			if r := d.options.Rehearsal; r != nil {
-				r.MetDamage = true
-			}
 			d.options.Plan = asked // forget the results of the earlier attempts
 		} else if !errors.Is(err, errAgain) {
-			return d.members, err
+			return err
+		} else if d.staysOpen {
+			continue
 		}
 		d.close()
 	}
 }
 
-// runAttempt opens and examines the stores, makes or finds the plan, and lets the stores prepare
-// their parts. It publishes no change.
-func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
+// openAndExamine is the part of an attempt that all choices of check share.
+func (d *driver) openAndExamine(ctx context.Context) (err error) {
 	if d.plan, err = d.findPlanToContinue(ctx); err != nil {
 		return err
 	}
 	d.mode = modeOf(&d.options, d.plan)
-	if err := d.open(ctx); err != nil {
+	if err := d.open(ctx); err != nil || d.mode.planIsFixed {
+		return err
+	}
+	return d.examineOnce(ctx)
+}
+
+// runAttempt opens and examines the stores, makes or finds the plan, and lets the stores prepare
+// their parts. It publishes no change.
+func (d *driver) runAttempt(ctx context.Context, run *Options) error {
+	if err := d.openAndExamine(ctx); err != nil {
 		return err
 	}
 	if d.mode.planIsFixed {
@@ -187,9 +214,6 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 			return err
 		}
 	} else {
-		if err := d.examineBeforePlan(ctx); err != nil {
-			return err
-		}
 		// Stop if the same command has finished before: a new plan would repeat its changes.
 		if err := d.detectFinishedRepair(ctx); err != nil {
 			return err
@@ -205,11 +229,13 @@ func (d *driver) runAttempt(ctx context.Context, run *Options) (err error) {
 		}
 	}
 	d.result.PlanID, d.result.Plan = d.plan.PlanID, d.plan
-	if r := d.options.Rehearsal; r != nil && r.OnlyPlan {
+	if r := d.options.Silent; r != nil && r.OnlyPlan {
 		return nil
 	}
-	if err := d.limitRehearsal(d.bytesToGuard); err != nil {
-		return err
+	if d.staysOpen {
+		if _, err := askEach(ctx, d.stores, rpc.InTurn, agent.Savepoint, rpc.Empty{}); err != nil {
+			return err
+		}
 	}
 	return d.prepare(ctx, run)
 }

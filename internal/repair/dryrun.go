@@ -5,44 +5,60 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan"
-	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// DryRun has the options of a silent dry run. Before check suggests a repair command, it
-// rehearses that command, to learn whether and why the command would refuse. The run goes no
-// further than the preview. The stores reuse the results of check (scan.Pass), so they read less.
-type DryRun struct {
-	// Patience is the time limit for each step of the driver. If a step is estimated to take
-	// longer, the rehearsal ends with ErrTooLong before that step. If the plan exists by then,
-	// ClusterOptions.Show is still called with the plan.
+// Silent has the options of a dry run that the operator has not asked for. check makes it to learn
+// whether and why a command would refuse, and a repair makes it before it stops any server. The run
+// goes no further than the preview.
+type Silent struct {
+	// Patience is the time limit for reading. If the steps before the plan are estimated to take
+	// longer, the run ends with ErrTooLong before them. If the guard is, the run skips it, shows
+	// its preview, and ends with ErrTooLong unless it is refused. The guards of all choices share
+	// the limit.
 	Patience time.Duration
-	// OnlyPlan ends the rehearsal as soon as the plan exists. The stores then do not prepare their
-	// parts, and the guard reads no rows.
+	// OnlyPlan ends the run as soon as the plan exists. The stores then do not prepare their parts,
+	// and the guard reads no rows.
 	OnlyPlan bool
 	// HasReadOldData: check has found no damage in the data that ClusterOptions.Quick skips.
 	HasReadOldData bool
-	// MetDamage is set by the driver if it has begun again, to search all files.
-	MetDamage bool
 }
 
-// ErrTooLong ends a rehearsal that would read for longer than its Patience.
+// ErrTooLong ends a silent dry run that would read for longer than its Patience.
 var ErrTooLong = errors.New("that would take too long")
 
-// limitRehearsal returns ErrTooLong if this is a rehearsal, and its next step would take too long.
-// bytes estimates how much that step reads of a store.
-func (d *driver) limitRehearsal(bytes func(*clusterStore) int64) error {
-	if d.options.Rehearsal == nil {
+// limitReading returns ErrTooLong if a silent dry run would read for too long before it has a plan
+// and a preview.
+func (d *driver) limitReading() error {
+	if d.options.Silent == nil {
 		return nil
 	}
-	load := func(s *clusterStore) agent.Load {
-		return agent.Load{All: bytes(s), Threads: s.load.Threads}
-	}
-	if d.forecast(load).All > d.options.Rehearsal.Patience {
+	d.lastForecast = d.forecast(func(s *clusterStore) agent.Load { return s.load })
+	if d.timeToRead(d.bytesToPlan) > d.options.Silent.Patience {
 		return ErrTooLong
 	}
 	return nil
+}
+
+// hasTimeToGuard tells whether the run can afford the guard. If so, it counts that time as spent.
+func (d *driver) hasTimeToGuard() bool {
+	if d.options.Silent == nil {
+		return true
+	}
+	total := d.timeOfGuards + d.timeToRead(d.bytesToGuard)
+	if total > d.options.Silent.Patience {
+		return false
+	}
+	d.timeOfGuards = total
+	return true
+}
+
+// timeToRead estimates how long a step takes that reads some bytes of each store.
+func (d *driver) timeToRead(bytes func(*clusterStore) int64) time.Duration {
+	return d.forecast(func(s *clusterStore) agent.Load {
+		return agent.Load{All: bytes(s), Threads: s.load.Threads}
+	}).All
 }
 
 // bytesToPlan estimates the bytes that a store reads for the search for damage, the examination,
@@ -63,26 +79,16 @@ func (d *driver) bytesToGuard(s *clusterStore) int64 {
 }
 
 // countLosers returns how many replicas of a store a plan deletes, empties or joins with others, or
-// leaves as learners whose rows the leader may replace. With quick, the guard skips a learner that
-// has the same log as the replica that the plan prefers.
+// leaves as learners whose rows the leader may replace. With quick, the guard mostly skips a
+// learner that applies no entries.
 func countLosers(p *plan.Plan, store uint64, quick bool) (n int) {
 	part := p.Store(store)
 	if part == nil {
 		return 0
 	}
-	lagsBehind := map[uint64]bool{}
-	for _, r := range p.Regions {
-		logs := map[uint64]report.RaftNumbers{}
-		for _, s := range r.Survivors {
-			logs[s.StoreID] = s.RaftNumbers
-		}
-		lagsBehind[r.ID] = logs[store].Applied != logs[r.WinnerStore].Applied ||
-			logs[store].Last != logs[r.WinnerStore].Last
-	}
 	for _, a := range part.Actions {
 		own, _ := a.New.Region.PeerOn(store)
-		isReplaced := own.Role == raftstate.Learner &&
-			(!quick || a.Apply != nil || lagsBehind[a.RegionID])
+		isReplaced := own.Role == raftstate.Learner && (!quick || a.Apply != nil)
 		if a.Kind == plan.ActionTombstone || a.DeleteData || a.Join != nil || isReplaced {
 			n++
 		}

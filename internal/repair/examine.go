@@ -73,7 +73,7 @@ func (d *driver) needsExaminationAtT() bool {
 		return false
 	case d.options.Plan.Examination.At == d.plan.ToTS:
 		return false // examineBeforePlan has compared at T already
-	case d.options.Rehearsal != nil:
+	case d.options.Silent != nil:
 		return false // `check` has just compared the current rows, or was told to be quick
 	case isBlockedForGood(d.plan):
 		return d.options.DryRun // only a dry run reads rows for a plan that will be refused

@@ -22,10 +22,10 @@ const (
 )
 
 // reportForecast hands the forecast to the caller, if this attempt is the first that reads all
-// data. A rehearsal always does.
+// data.
 func (d *driver) reportForecast() {
 	readsAll := !d.options.Quick && d.mode.reading == agent.ReadAll
-	if d.options.Foresee == nil || !readsAll && d.options.Rehearsal == nil {
+	if d.options.Foresee == nil || !readsAll {
 		return
 	}
 	d.options.Foresee(d.forecast(func(s *clusterStore) agent.Load { return s.load }))

@@ -22,15 +22,22 @@ import (
 
 // open opens all stores. They stay open until the end: each is read once, and no server can start
 // on it meanwhile.
-func (d *driver) open(ctx context.Context) error {
+func (d *driver) open(ctx context.Context) (err error) {
+	if d.isOpen { // for an earlier choice of check
+		d.result.Unread = slices.ContainsFunc(d.stores, d.skippedSearch)
+		if err := d.restart(ctx); err != nil {
+			return err
+		}
+		return d.limitReading()
+	}
 	if err := rpc.Each(ctx, d.stores, d.options.Threads, d.openStore); err != nil {
 		return err
 	}
-	// A rehearsal ends here if reading the stores for the plan would take too long.
 	d.reportForecast()
-	if err := d.limitRehearsal(d.bytesToPlan); err != nil {
+	if err := d.limitReading(); err != nil {
 		return err
 	}
+	defer func() { d.isOpen = err == nil }()
 	d.warnOfMemory()
 	d.printWarnings()
 	for _, s := range d.stores {
@@ -152,6 +159,7 @@ func (d *driver) close() {
 		_ = agent.Close.Do(context.Background(), s, rpc.Empty{})
 		*s = clusterStore{Client: s.Client}
 	}
+	d.opening = opening{}
 }
 
 // job describes the command for one store, with that store's share of the threads and the memory of

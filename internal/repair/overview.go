@@ -80,7 +80,7 @@ func (d *driver) summarizeLoss() {
 		e.Problems = append(e.Problems, m.Result.Problems...)
 	}
 	s := summarize.New(d.plan, e)
-	isChecked := d.options.Rehearsal != nil && d.options.Rehearsal.HasReadOldData
+	isChecked := d.options.Silent != nil && d.options.Silent.HasReadOldData
 	if d.options.Quick && !isChecked && s.IsEmpty() { // "none" would claim more than was read
 		s.Unchecked = []string{string(plan.CheckOldData)}
 	}

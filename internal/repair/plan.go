@@ -76,7 +76,7 @@ func (d *driver) makeTrialPlan(ctx context.Context) error {
 func (d *driver) examineOutage(ctx context.Context) error {
 	asked := d.options.Plan
 	if asked.ToTS == 0 || asked.Consistent || !d.mayHaveLostStores() || asked.Outage != nil ||
-		d.mode.fromFiles || d.options.Rehearsal != nil {
+		d.mode.fromFiles || d.options.Silent != nil {
 		return nil
 	}
 	d.options.Plan.ToTS, d.options.Plan.FindsT = 0, true // the reports depend on T, too
@@ -127,7 +127,7 @@ func (d *driver) takeConsistentT(ctx context.Context) error {
 // decide collects the reports of all stores, and plans from them. It sets d.plan and d.reports.
 func (d *driver) decide(ctx context.Context, o plan.Options) error {
 	d.plan, d.reports = nil, nil // their memory is needed for the new ones
-	reports, err := d.gatherReports(ctx)
+	reports, err := d.takeReports(ctx)
 	if err != nil {
 		return err
 	}

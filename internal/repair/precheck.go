@@ -26,7 +26,7 @@ type Running struct {
 	// Reports is nil if the stores are not to be read. PD is empty if it cannot be asked.
 	Reports Reports
 	PD      pdstate.ClusterState
-	// PDRegions are for Rehearse, and may be nil. They were read before the stores.
+	// PDRegions are for DryRun, and may be nil. They were read before the stores.
 	PDRegions []raftstate.Region
 	Plan      plan.Options
 	// LosesStores stands for Plan.FailedStores, whose ids may not be known yet.
@@ -46,7 +46,7 @@ type Outlook struct {
 	Price *report.Price
 	// DeletesNothing: all stores are known to have no commit after the operator's T.
 	DeletesNothing bool
-	// Rehearse sets these two. Loss is that of the lost stores; nil without any. IsIncomplete: it
+	// DryRun sets these two. Loss is that of the lost stores; nil without any. IsIncomplete: it
 	// has not got as far as the preview, so more refusals can follow the stop.
 	Loss         *loss.Summary
 	IsIncomplete bool

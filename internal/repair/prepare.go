@@ -35,8 +35,10 @@ func (d *driver) prepare(ctx context.Context, run *Options) error {
 	if err := d.prepareMembers(ctx, run); err != nil {
 		return err
 	}
-	if err := d.runGuard(ctx); err != nil {
-		return err
+	if d.skipsGuard = !d.hasTimeToGuard(); !d.skipsGuard {
+		if err := d.runGuard(ctx); err != nil {
+			return err
+		}
 	}
 	if d.mustRefusePlan() { // the guard has not unblocked it
 		run.Refused = d.planRefusal()

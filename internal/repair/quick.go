@@ -21,7 +21,7 @@ import (
 // givesUpAtDoubt tells whether a sign of damage turns this attempt into a full repair.
 func (d *driver) givesUpAtDoubt() bool {
 	return d.options.Quick && d.mode.healsOnRetry() && !d.mode.fromFiles &&
-		d.options.Rehearsal == nil
+		d.options.Silent == nil
 }
 
 // probeStores lets each store read the records of its raft logs. It returns the regions whose

@@ -16,7 +16,7 @@ import (
 // markUncompared sets Uncompared in these regions of a plan.
 func (d *driver) markUncompared(ctx context.Context, p *plan.Plan) error {
 	if !d.options.Quick || p.ToTS == 0 || p.MayBeCollected() || p.Heals() || !d.canExamine() ||
-		d.options.Rehearsal != nil {
+		d.options.Silent != nil {
 		return nil
 	}
 	hashes, err := askEach(ctx, d.stores, d.storesAtOnce(), agent.HashRewound, p.ToTS)

@@ -160,20 +160,25 @@ func (a *App) judge(ctx context.Context, c *checkRun) (*recommend.Verdict, error
 	if err := a.checkPDs(ctx, c); err != nil {
 		return nil, err
 	}
+	// This must come first: it would take the lock of this check for that of a running repair.
+	repairs := a.Survey(ctx, a.TryReach(c.GivenDirs), undo.Brief)
+	// Each store stays open and locked from its check to the last dry run.
+	defer datadir.AskEndCheck.Try(context.WithoutCancel(ctx), c.stores, rpc.Empty{})
 	if err := a.checkStores(ctx, c); err != nil {
 		return nil, err
 	}
 	if !c.Checksums && !c.HasRunningStore() {
 		c.Location, _ = a.FindLocation(ctx, c.GivenDirs) // reported with the other link errors
 	}
-	c.LastRepair = undo.StateAt(a.Survey(ctx, a.TryReach(c.GivenDirs), undo.Brief), c.Location)
+	c.LastRepair = undo.StateAt(repairs, c.Location)
 	if err := a.checkReplicas(ctx, c); err != nil {
 		return nil, err
 	}
-	dryRuns := rehearser{a, ctx, c}
+	dryRuns := &planner{App: a, ctx: ctx, run: c}
+	defer dryRuns.close()
 	v, err := recommend.Decide(c.Facts, dryRuns)
 	if hasNewFacts := a.noteLateFailures(c); hasNewFacts && err == nil {
-		v, err = recommend.Decide(c.Facts, dryRuns) // it rehearses nothing now
+		v, err = recommend.Decide(c.Facts, dryRuns) // it plans nothing now
 	}
 	return v, cmp.Or(errs.Interrupted(ctx), err)
 }
@@ -276,8 +281,8 @@ func (a *App) newCompareOptions(members []*check.PDResult, stated mvcc.TS) compa
 // checkReplicas sets c.Replicas. The stores have computed the checksums of their replicas during
 // their own check.
 func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
-	dirs := c.comparableDirs()
-	if len(dirs) < 2 || !c.ComparesReplicas() {
+	stores := c.comparableStores()
+	if len(stores) < 2 || !c.ComparesReplicas() {
 		return nil
 	}
 	o := c.compareOptions
@@ -286,17 +291,14 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 		// Read the rows of no region, and compare only the region records.
 		o.Unread = func(region uint64) bool { return true }
 	}
-	// check has reported the damage of each store already.
-	quietly := datadir.OpenMode{Checked: true}
-	err := a.withStores(ctx, dirs, quietly, func(stores []rpc.Client) error {
-		r, err := compare.ExamineStores(ctx, stores, o)
-		if err != nil {
-			return err
+	defer datadir.AskCloseReporter.Try(ctx, stores, rpc.Empty{})
+	_, err := datadir.AskCompare.All(ctx, stores, c.options.Sums, nil)
+	if err == nil {
+		var r *compare.Examination
+		if r, err = compare.ExamineStores(ctx, stores, o); err == nil {
+			c.Replicas.Problems, c.coverage = r.Problems(), r.Coverage()
 		}
-		c.Replicas.Problems = r.Problems()
-		c.coverage = r.Coverage()
-		return nil
-	})
+	}
 	if err != nil && !errors.Is(err, errs.ErrInterrupted) {
 		c.Replicas.NotChecked = []string{"whether the replicas are equal: " + errs.Reason(err)}
 		return nil
@@ -304,15 +306,15 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 	return err
 }
 
-// comparableDirs returns the stores that know their id, and are in the cluster of the first store.
-func (c *checkRun) comparableDirs() []string {
-	var dirs []string
+// comparableStores returns the stores that know their id, and are in the cluster of the first one.
+func (c *checkRun) comparableStores() (stores []rpc.Client) {
 	for _, s := range c.Stores {
 		if s.StoreID != 0 && s.ClusterID == c.Stores[0].ClusterID {
-			dirs = append(dirs, s.Dir)
+			stores = append(stores, c.stores[slices.Index(c.StoreDirs, s.Dir)])
 		}
 	}
-	return dirs
+	slices.SortFunc(stores, func(a, b rpc.Client) int { return cmp.Compare(a.Dir(), b.Dir()) })
+	return stores
 }
 
 // mayGCBePastSafePoint tells whether the safe point comes from a directory of PD that is older than

@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -60,10 +61,14 @@ func checked30(change func(r *check.CheckResult)) *checkRun {
 	return c
 }
 
-// tooLong gives up each rehearsal of recover.
-type tooLong struct{ recommend.Rehearser }
+// tooLong gives up each dry run of recover.
+type tooLong struct{ recommend.Planner }
 
-func (tooLong) Recover(recommend.RecoverArgs) choice.DryRun { return choice.UnknownOutcome() }
+func (tooLong) Examine(recommend.RecoverArgs) repair.Found { return repair.Found{} }
+
+func (tooLong) Plan([]uint64, choice.RecoverFlags, bool) choice.DryRun {
+	return choice.UnknownOutcome()
+}
 
 func (tooLong) Survey(recommend.RecoverArgs) *plan.Plan { return nil }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
@@ -44,21 +45,26 @@ type rowRequest struct {
 func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 	do func(export.Stores) error) error {
 	dirs, pdDirs := a.splitReadDirs(dirs)
+	places, err := a.reachSorted(dirs)
+	if err != nil {
+		return err
+	}
+	a.Track(places)
 	mode := datadir.OpenMode{Strays: !r.reverts, NeedsLog: r.reverts, Judged: true}
 	var findKeys func() []cluster.Span
 	if r.findSpans != nil && !r.followsTransactions && !r.reverts {
 		findKeys = func() (spans []cluster.Span) {
 			// After an error, all keys count. The read itself then reports it.
-			_ = a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {
+			_ = a.withOpened(ctx, places, mode, func(stores []rpc.Client) (err error) {
 				spans, err = findSpansToRead(ctx, stores, rowRequest{findSpans: r.findSpans})
 				return err
 			})
 			return spans
 		}
 	}
-	lags := a.surveyLags(ctx, dirs, findKeys)
+	lags := a.surveyLags(ctx, places, findKeys)
 	defer closeLocal(lags.stores)
-	return a.withStores(ctx, dirs, mode, func(stores []rpc.Client) (err error) {
+	return a.withOpened(ctx, places, mode, func(stores []rpc.Client) (err error) {
 		known := r.known
 		if len(stores) > 1 {
 			oddRecords, err := a.findSuspects(ctx, stores, r, &mode.Options, &known)
@@ -66,7 +72,7 @@ func (a *App) withRows(ctx context.Context, dirs []string, r rowRequest,
 				return err
 			}
 			if oddRecords != nil { // the planner may have taken a wrong border for a lost quorum
-				lags = a.surveyLags(ctx, dirs, nil, oddRecords...)
+				lags = a.surveyLags(ctx, places, nil, oddRecords...)
 				defer closeLocal(lags.stores)
 			}
 		}
@@ -110,18 +116,14 @@ type lagSurvey struct {
 	lags, unproven *plan.Losses
 	unread         []cluster.Span // the keys that it has left out
 	err            error          // why the planner cannot tell
-	// stores keep the logs that the survey has read. Close them after the rows are read.
+	// stores stay open for the reader of rows. Close them after the rows are read.
 	stores []rpc.Client
 }
 
 // surveyLags asks the planner. Call it before the stores are opened for reading, so that no store
 // is in memory twice. findKeys is for repair.SurveyFor. known are differences between replicas.
-func (a *App) surveyLags(ctx context.Context, dirs []string, findKeys func() []cluster.Span,
+func (a *App) surveyLags(ctx context.Context, places []term.Store, findKeys func() []cluster.Span,
 	known ...plan.Difference) lagSurvey {
-	places, err := a.reachSorted(dirs)
-	if err != nil {
-		return lagSurvey{err: err}
-	}
 	stores, localStores := a.AtAll(places), 0
 	for _, p := range places {
 		localStores += replicastate.Btoi(p.Session == nil)

@@ -214,8 +214,7 @@ func Check(ctx context.Context, fs fsys.FS, dir string, o CheckOptions) (*CheckR
 	if err := progress.Refused(fs); err != nil {
 		return nil, err
 	}
-	// Record which SSTs and replicas were read, so that later readers of the store can skip them.
-	c.keepPass()
+	c.handOn()
 	return c.finish(), nil
 }
 
@@ -293,7 +292,7 @@ type checker struct {
 	strayRawKeys problem.StrayKeys
 	// damagedRanges has the key ranges of the damaged SSTs of the data column families
 	damagedRanges []scan.Span
-	// For keepPass: the SSTs without a fault, the shards that have read all their rows, and whether
+	// For describePass: the SSTs without a fault, the shards that have read all their rows, and whether
 	// a blob file or one of its values cannot be read.
 	goodSSTs map[uint64]bool
 	finished []*shard

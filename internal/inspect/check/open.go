@@ -27,7 +27,7 @@ func (c *checker) open(fs fsys.FS, l *engine.Layout) error {
 		// would look like damage.
 		o.NoRaft = true
 		o.NoRegions = true // loadRegions reads them
-		o.Search = false
+		o.Search, o.Held = false, nil
 		s, err = scan.Open(fs, l.Dir, o.PastDamage())
 	}
 	if err != nil {

@@ -4,23 +4,36 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// After Check, the command check opens a store again, to compare replicas and to rehearse a repair.
-// This file hands the result of the first read to the second as a scan.Pass. A "clean" replica, in
-// which Check has found no doubtful row, is then not read again.
+// After Check, the command check compares the replicas, and plans a repair. This file hands the
+// opened store on to these steps, with a scan.Pass. A "clean" replica, in which Check has found no
+// doubtful row, is then not read again.
 
-// keepPass tells later readers of the store which SSTs and replicas Check has read. It tells them
-// nothing if a blob file is damaged, because any row may point into that file.
-func (c *checker) keepPass() {
-	if c.options.Open.Pass == nil || len(c.finished) == 0 || c.badBlob.Load() {
-		return
+// handOn leaves the store open for later readers, if the options ask for that.
+func (c *checker) handOn() {
+	if held := c.options.Open.Held; held != nil {
+		held.Hold(c.store, c.result.Worst() <= problem.Warning, c.describePass())
+	}
+}
+
+// describePass says which SSTs and replicas Check has read. It lists none if a blob file is
+// damaged, because any row may point into that file.
+func (c *checker) describePass() scan.Pass {
+	if len(c.finished) == 0 || c.badBlob.Load() {
+		return scan.Pass{}
 	}
 	// Collect the keys that the shards have read. Only a replica that lies entirely in them is
 	// listed.
 	var read []keyrange.Span
-	var doubts scan.RowSet
+	var doubts, inBadSSTs scan.RowSet
+	for _, f := range sstsOf(c.store.DB, scan.CFWrite, scan.CFDefault, scan.CFLock) {
+		if !c.goodSSTs[f.Number] {
+			inBadSSTs.Add(f.Smallest.User, f.Largest.User)
+		}
+	}
 	for _, w := range c.finished {
 		doubts.Join(&w.doubts)
 		for _, part := range w.spans {
@@ -30,7 +43,7 @@ func (c *checker) keepPass() {
 		}
 	}
 	read = keyrange.Union(read)
-	doubted, sums := doubts.Spans(), sumsOf(c.finished)
+	doubted, unsure, sums := doubts.Spans(), inBadSSTs.Spans(), sumsOf(c.finished)
 
 	p := scan.Pass{GoodSSTs: c.goodSSTs, Replicas: map[uint64]scan.PassedReplica{}}
 	if c.summing != nil {
@@ -39,12 +52,12 @@ func (c *checker) keepPass() {
 	for _, r := range c.store.LiveRegions() {
 		span := keyrange.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey}
 		if keyrange.StartBeforeEnd(span.Start, span.End) &&
-			keyrange.HasSpan(read, span.Start, span.End) {
+			keyrange.HasSpan(read, span.Start, span.End) && !keyrange.Touches(unsure, span) {
 			p.Replicas[r.ID] = scan.PassedReplica{Span: span, Sum: sums[r.ID],
 				Clean: !keyrange.Touches(doubted, span)}
 		}
 	}
-	c.store.KeepPass(p)
+	return p
 }
 
 // noteGoodSST adds an SST of the key-value database to scan.Pass.GoodSSTs.

@@ -58,7 +58,7 @@ func Records(ctx context.Context, s *scan.Store, threads int, badBlobs map[uint6
 	// Skip the replicas that an earlier Check has found clean. With damaged blob files, skip none:
 	// a repair needs all rows that point into these files.
 	if len(badBlobs) == 0 {
-		c.passed = s.Passed()
+		c.passed = s.Passed
 	}
 	size := s.SSTBytes(scan.CFWrite) + s.SSTBytes(scan.CFDefault) + s.SSTBytes(scan.CFLock)
 	defer progress.Begin(s.FS, "reading all rows").Reads(size).End()

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
@@ -71,15 +72,12 @@ func checkStore(a job, ctx context.Context, args CheckArgs) (c CheckAnswer, err 
 	if args.Sums != nil {
 		o.Open.Sums = &scan.Sums{Rule: *args.Sums}
 	}
-	cache := a.cacheOf(a.Dir)
-	o.Open = cache.addTo(o.Open)
-	if !args.Checksums && args.Release == "" { // later steps read the store again
+	if !args.Checksums && args.Release == "" { // later steps continue with the opened store
 		if a.Name == a.Dir { // a far end has only its share of the memory anyway
 			o.Open.Memory /= int64(max(1, args.LocalStores))
 		}
-		cache.shared.Enable()
-		cache.logs.Enable(o.Open.Memory)
-		a.local.Defer(cache.shared.Close)
+		o.Open.Held, o.Open.Memo = a.heldAt(a.Dir), new(scan.Memo)
+		a.local.Defer(o.Open.Held.Release)
 	}
 	if args.Release != "" {
 		if o.For, err = check.NewTarget(a.FS, args.Release, a.Keys.Config, args.PD); err != nil {
@@ -95,7 +93,7 @@ func checkStore(a job, ctx context.Context, args CheckArgs) (c CheckAnswer, err 
 	fs := a.StoreFS(a.Dir)
 	defer progress.Watch(fs, "check", o.Meter).End()
 	// A TiKV in a crash loop locks the store only until its next crash, so retry for a while.
-	err = RetryBetweenCrashes(ctx, args.MayRun, func() (err error) {
+	err = retryBetweenCrashes(ctx, args.MayRun, func() (err error) {
 		c.Result, err = check.Check(ctx, fs, a.Dir, o)
 		return err
 	})
@@ -116,10 +114,10 @@ func checkStore(a job, ctx context.Context, args CheckArgs) (c CheckAnswer, err 
 	return c, nil
 }
 
-// RetryBetweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the
+// retryBetweenCrashes calls read. If a supervisor restarts TiKV, each start holds the lock of the
 // store until it crashes. So read is then repeated for a while, as long as it finds the store in
 // use.
-func RetryBetweenCrashes(ctx context.Context, restarts bool, read func() error) error {
+func retryBetweenCrashes(ctx context.Context, restarts bool, read func() error) error {
 	const pause, attempts = 500 * time.Millisecond, 40
 	err := read()
 	for i := 1; restarts && i < attempts; i++ {
@@ -133,6 +131,27 @@ func RetryBetweenCrashes(ctx context.Context, restarts bool, read func() error) 
 	}
 	return err
 }
+
+// AskCompare lets a store that AskCheck has left open answer the questions of package compare,
+// until AskCloseReporter. The argument is CheckArgs.Sums. It prints no damage: check has done so.
+var AskCompare = rpc.New("check/compare",
+	func(r *reporter, _ context.Context, rule *scan.SumRule) (none rpc.Empty, _ error) {
+		o := r.heldOptions()
+		if rule != nil {
+			o.Sums = &scan.Sums{Rule: *rule}
+		}
+		err := r.open(o)
+		if err == nil {
+			compare.Attach(r.local, r.s, r.Threads)
+		}
+		return none, err
+	})
+
+// AskEndCheck closes and unlocks the store that AskCheck has left open.
+var AskEndCheck = rpc.New("check/end",
+	func(j job, _ context.Context, none rpc.Empty) (rpc.Empty, error) {
+		return none, j.heldAt(j.Dir).Release()
+	})
 
 // AskLoad tells how much a check of all data has to read.
 var AskLoad = rpc.New("check/load", func(j job, _ context.Context, _ rpc.Empty) (agent.Load,

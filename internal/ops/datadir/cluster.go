@@ -23,8 +23,6 @@ type OpenMode struct {
 	// its output without the log, and then fails. With NeedsLog, it fails at once. With
 	// LogOptional, it does not fail.
 	NeedsLog, LogOptional bool
-	// Checked: check has read the stores and reported their problems, so opening prints nothing.
-	Checked bool
 	// Judged: export.Completeness decides whether damage or a lost raft log fails the run.
 	Judged bool
 }
@@ -47,15 +45,6 @@ var AskOpen = rpc.New("read/open", func(j job, _ context.Context, how OpenMode) 
 
 // openAs opens one store of a cluster, and returns the function that closes it.
 func (a *Opener) openAs(dir string, how OpenMode) (s *scan.Store, done func(), err error) {
-	if how.Checked {
-		// Reuse the results of check's own pass over the store, such as the sums of its replicas.
-		o := a.cacheOf(dir).addTo(a.tolerantOptions())
-		if rule := o.Pass.Rule; rule != nil {
-			o.Sums = &scan.Sums{Rule: *rule}
-		}
-		s, err = scan.Open(a.StoreFS(dir), dir, o)
-		return s, func() { s.Close() }, err
-	}
 	a.isJudged = how.Judged
 	s, err = a.openWithLog(dir, how)
 	return s, func() { a.closeStore(s) }, err
@@ -66,7 +55,7 @@ func (a *Opener) openAs(dir string, how OpenMode) (s *scan.Store, done func(), e
 // rows can still be read then.
 func (a *Opener) openWithLog(dir string, mode OpenMode) (*scan.Store, error) {
 	o := a.tolerantOptions()
-	o.Strays, o.Shared = mode.Strays, &a.cacheOf(dir).shared // see AskBeginSurvey
+	o.Strays, o.Held = mode.Strays, a.heldAt(dir) // see AskBeginSurvey
 	s, err := a.openStore(dir, o)
 	damagedOrMissing := errors.Is(err, errs.ErrCorrupt) || errors.Is(err, os.ErrNotExist)
 	if mode.NeedsLog || !damagedOrMissing {

@@ -41,9 +41,10 @@ func (a *Opener) Local(dir string) *rpc.Local {
 	l.Attach(ops.Dir{FS: a.FS, Path: dir, Name: j.Name, Open: j.openKV,
 		ReadOptions: func() (fsys.FS, scan.Options) { return a.StoreFS(dir), a.readOptions() }})
 
-	o, cache := a.ScanOptions(), a.cacheOf(dir)
-	host := agent.Host{FS: a.StoreFS(dir), Scan: cache.addTo(o), Logs: &cache.logs,
-		Threads: a.Threads, Running: a.allowRunning(o).Running}
+	o := a.ScanOptions()
+	o.Held = a.heldAt(dir)
+	host := agent.Host{FS: a.StoreFS(dir), Scan: o, Threads: a.Threads,
+		Running: a.allowRunning(o).Running}
 	agent.Attach(l, host)
 	l.Defer(r.close)
 	resume.Attach(l, a.FS, a.readOptions())

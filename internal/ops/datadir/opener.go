@@ -1,7 +1,7 @@
 // Package datadir answers the questions of the commands about one data directory, on its host.
 //
 // The packages below inspect and repair do the work. This one opens the directory for them, with
-// the flags and the caches of the run, and reports the damage that they meet. Opener.Local makes a
+// the flags of the run, and reports the damage that they meet. Opener.Local makes a
 // directory answer all questions of the program.
 package datadir
 
@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/masterkey"
-	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
@@ -66,8 +65,8 @@ type Opener struct {
 	// budget is shared by all stores that the process opens.
 	budget     *fsys.Budget
 	makeBudget sync.Once
-	// caches maps a local directory to its *storeCache. cacheOf fills it.
-	caches sync.Map
+	// held maps a local directory to its *scan.Held. heldAt fills it.
+	held sync.Map
 	// told has the messages that are printed only once.
 	told sync.Map
 	// known is true for damage that does not make the output incomplete: the run does not fail. It
@@ -137,20 +136,8 @@ func (a *Opener) closeStore(s *scan.Store) {
 	s.Close()
 }
 
-// storeCache has what check has read of a local store, so that its comparison and its rehearsals
-// need not read that again. The survey of lags also fills it, for the reader of rows.
-type storeCache struct {
-	pass   scan.Pass
-	shared scan.Shared
-	logs   collect.LogCache
-}
-
-func (a *Opener) cacheOf(dir string) *storeCache {
-	c, _ := a.caches.LoadOrStore(dir, new(storeCache))
-	return c.(*storeCache)
-}
-
-func (c *storeCache) addTo(o scan.Options) scan.Options {
-	o.Pass, o.Shared = &c.pass, &c.shared
-	return o
+// heldAt returns the place where a local store waits between its readers.
+func (a *Opener) heldAt(dir string) *scan.Held {
+	h, _ := a.held.LoadOrStore(dir, new(scan.Held))
+	return h.(*scan.Held)
 }

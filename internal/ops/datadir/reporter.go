@@ -17,12 +17,14 @@ import (
 )
 
 // reporter writes the reports of a store, from which the planner finds the consistent time. It
-// opens the store itself. It cannot share the store with package cluster, which applies log entries
-// in memory: the planner must see them as unapplied.
+// cannot use a store at the same time as package cluster, which applies log entries in memory: the
+// planner must see them as unapplied.
 type reporter struct {
 	job                    // the flags of the run, and the data directory
 	s    *scan.Store       // nil: not open
 	logs *collect.LogCache // may be nil
+	// handsOn: the reader of rows gets the store when the reporter has closed it.
+	handsOn bool
 }
 
 var askReport = rpc.NewOutput("read/report", rpc.Writes((*reporter).report))
@@ -35,22 +37,33 @@ var AskCloseReporter = rpc.New("read/close-report",
 
 // report writes the report of the store to w. The store stays open for further calls.
 func (r *reporter) report(ctx context.Context, o collect.Options, w io.Writer) error {
-	if err := r.open(r.tolerantOptions()); err != nil {
+	if err := r.open(r.heldOptions()); err != nil {
 		return err
 	}
 	o.Logs = r.logs
 	return collect.Collect(ctx, r.s, w, o)
 }
 
+// heldOptions returns the options with which the reporter takes a store that check has opened.
+func (r *reporter) heldOptions() scan.Options {
+	o := r.tolerantOptions()
+	o.Held = r.heldAt(r.Dir)
+	return o
+}
+
 func (r *reporter) open(o scan.Options) (err error) {
 	if r.s == nil {
-		r.s, err = scan.Open(r.FS, r.Dir, o)
+		r.s, err = scan.Open(r.StoreFS(r.Dir), r.Dir, o)
 	}
 	return err
 }
 
 func (r *reporter) close() error {
 	if r.s != nil {
+		if r.handsOn {
+			const isSound = true // as far as Store.Damage does not say otherwise
+			r.heldAt(r.Dir).Hold(r.s, isSound, scan.Pass{})
+		}
 		// Ignore the error: the command reports the damage of the store when it reads the rows.
 		r.s.Close()
 	}
@@ -66,18 +79,16 @@ func ReportsOf(ctx context.Context, stores []rpc.Client) repair.Reports {
 }
 
 // AskBeginSurvey opens the store of a reporter, and tells whether TiKV runs on it. The reader of
-// rows will share what the opening has read. The argument is the number of stores on the control
+// rows will continue with the opened store. The argument is the number of stores on the control
 // host, which share its memory.
 var AskBeginSurvey = rpc.New("read/begin-survey",
 	func(r *reporter, _ context.Context, localStores int) (isRunning bool, _ error) {
-		o, cache := r.tolerantOptions(), r.cacheOf(r.Dir)
+		o := r.tolerantOptions()
 		if r.Name == r.Dir { // a far end has only its share of the memory anyway
 			o.Memory /= int64(max(1, localStores))
 		}
-		cache.shared.Enable()
-		r.local.Defer(func() error { return errors.Join(r.close(), cache.shared.Close()) })
-		cache.logs.Enable(o.Memory)
-		o.Shared, r.logs = &cache.shared, &cache.logs
+		o.Memo, r.logs, r.handsOn = new(scan.Memo), collect.NewLogCache(o.Memory), true
+		r.local.Defer(func() error { return errors.Join(r.close(), r.heldAt(r.Dir).Release()) })
 		err := r.open(o)
 		return err == nil && !r.s.AsOf.IsZero(), err
 	})

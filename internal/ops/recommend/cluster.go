@@ -14,8 +14,8 @@ import (
 )
 
 // This file diagnoses the cluster for check. It selects the given stores that a repair can use,
-// finds out which stores are missing, and rehearses recover: a dry run that prints nothing. check
-// later chooses its advice from this diagnosis.
+// finds out which stores are missing, and makes a silent dry run of recover. check later chooses
+// its advice from this diagnosis.
 
 // diagnosis is what check knows of the entire cluster. diagnose sets all fields.
 type diagnosis struct {
@@ -32,8 +32,8 @@ type diagnosis struct {
 	missing []MissingStore
 	// noQuorum: some keys cannot be served without the missing stores.
 	noQuorum bool
-	// recovery is the recover that check has rehearsed; nil if it has rehearsed none.
-	recovery *recoverRehearsal
+	// recovery is the recover that check has planned; nil if it has planned none.
+	recovery *recovery
 	// unfit is set if the planner would change stores that have a quorum.
 	unfit *problem.StoresUnfit
 }
@@ -56,9 +56,9 @@ type unusableDir struct {
 	empty bool
 }
 
-// diagnose finds the missing stores, and rehearses recover on the others: a dry run that prints
-// nothing. It does so even without errors, because stores from different moments each look sound
-// alone. It fails only if it is interrupted.
+// diagnose finds the missing stores, and plans recover on the others. It does so even without
+// errors, because stores from different moments each look sound alone. It fails only if it is
+// interrupted.
 func (c *recommender) diagnose() error {
 	c.missing = slices.Clone(c.Nodes.Gone.Stores)
 	if !c.maySuggestRecover(len(c.errorsOfStores()) == 0) {
@@ -73,7 +73,7 @@ func (c *recommender) diagnose() error {
 	c.findMissing()
 	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.crossCheck.Problems, showsNoQuorum)
 	if c.HasRunningStore() {
-		// A rehearsal needs stopped stores, so guess the command.
+		// A dry run needs stopped stores, so guess the command.
 		c.recovery = c.guessRecoverCommand()
 		return nil
 	}
@@ -93,7 +93,7 @@ func (c *recommender) diagnose() error {
 	return nil
 }
 
-// dropGarbage takes the missing values out of the problems of a store, if a rehearsed plan has
+// dropGarbage takes the missing values out of the problems of a store, if a plan has
 // found them all in dropped tables. p may be nil.
 func (c *recommender) dropGarbage(p *plan.Plan) {
 	for _, s := range c.Stores {
@@ -103,7 +103,7 @@ func (c *recommender) dropGarbage(p *plan.Plan) {
 	}
 }
 
-// noteHiddenNeedForRepair is for stores that have a quorum and no error. If the rehearsed recover
+// noteHiddenNeedForRepair is for stores that have a quorum and no error. If the planned recover
 // would change or rewind them all the same, they do not fit together. Disk snapshots from different
 // moments are an example.
 func (c *recommender) noteHiddenNeedForRepair() {
@@ -116,7 +116,7 @@ func (c *recommender) noteHiddenNeedForRepair() {
 	}
 }
 
-// notePDSchema reports it if the rehearsal has found that PD does not fit TiDB's schema. That needs
+// notePDSchema reports it if the dry run has found that PD does not fit TiDB's schema. That needs
 // no word if resume will follow, which corrects PD.
 func (c *recommender) notePDSchema() {
 	if !c.hasRecoverPlan() || c.needsRecover() || c.awaitsResume() {

@@ -11,7 +11,7 @@ import (
 )
 
 // This file chooses the next step if check has found errors, but does not advise recover. Either
-// the rehearsal of recover (c.recovery) has failed, or it would change nothing, or there was none.
+// the dry run of recover (c.recovery) has failed, or it would change nothing, or there was none.
 // A refused recover that would change nothing ends here, too.
 //
 // Each error has its own advice. NextAction.covers selects the errors whose advice the chosen step
@@ -69,7 +69,7 @@ func runsWithDamagedFiles(s *check.CheckResult) bool {
 	return s.Running && mendKindOf(s) == needsFileMend
 }
 
-// explainFailedRecover is for a rehearsal that has failed at damaged or missing files.
+// explainFailedRecover is for a dry run that has failed at damaged or missing files.
 func (c *recommender) explainFailedRecover() hint.Message {
 	if c.lacksClusterID() {
 		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
@@ -77,13 +77,13 @@ func (c *recommender) explainFailedRecover() hint.Message {
 	return hint.Words("recover cannot repair this: " + errs.Reason(c.recovery.Err))
 }
 
-// nextOfSingleStore suggests the rehearsed mend or tombstone, or else the errors' own advice.
+// nextOfSingleStore suggests the planned mend or tombstone, or else the errors' own advice.
 func (c *recommender) nextOfSingleStore(errors []problem.Problem) NextAction {
 	if wider := c.nextIfOthersAreDown(errors); wider.Exists() {
 		return wider
 	}
-	if rehearsed := c.nextFromStoreRehearsal(); rehearsed.Exists() {
-		return rehearsed
+	if repair := c.nextStoreRepair(); repair.Exists() {
+		return repair
 	}
 	next := c.nextFromAdviceOf(errors)
 	asksAboutOtherRelease := c.Release != "" // would that release of TiKV start?
@@ -116,7 +116,7 @@ func (c *recommender) dirWithAll(errors []problem.Problem) string {
 	return ""
 }
 
-// nextIfRecoverChangesNothing returns the next step if there are errors, but the rehearsed recover
+// nextIfRecoverChangesNothing returns the next step if there are errors, but the planned recover
 // would change nothing. Two kinds of errors allow a start all the same, and the advice explains
 // why. If any other error needs its own step, the advice points to these steps.
 func (c *recommender) nextIfRecoverChangesNothing() NextAction {
@@ -164,7 +164,7 @@ func (c *recommender) nextForRunningStore(damaged *check.CheckResult) NextAction
 			func(s *check.CheckResult) bool { return s.Running && s.Dir == dir })
 	})
 	if t := c.Nodes.Cluster; t != nil {
-		down = slices.Concat(down, t.UnseenStores().IDs(), c.rehearser.FindStoppedOthers())
+		down = slices.Concat(down, t.UnseenStores().IDs(), c.planner.FindStoppedOthers())
 	}
 	if len(down) > 0 {
 		return do(Other, "do not stop "+damaged.Dir+" yet: regions may lose their quorum, because "+

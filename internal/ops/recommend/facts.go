@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
@@ -89,9 +90,13 @@ type Facts struct {
 	DescribeRelaxed func(*pdstate.ClusterState) string
 }
 
-// Rehearser makes dry runs that print nothing.
-type Rehearser interface {
-	Recover(RecoverArgs) choice.DryRun
+// Planner makes dry runs that print nothing, with the code of the repairs.
+type Planner interface {
+	// Examine opens and examines some stores, as recover does before it plans. Plan plans one
+	// choice on the stores of the last Examine, and has its error if that has failed. With
+	// onlyPlan, it is faster, but misses the refusals of the steps after the plan.
+	Examine(RecoverArgs) repair.Found
+	Plan(failedStores []uint64, flags choice.RecoverFlags, onlyPlan bool) choice.DryRun
 	// Survey plans recover from the reports alone, also while stores run. It returns nil if that
 	// fails.
 	Survey(RecoverArgs) *plan.Plan
@@ -102,16 +107,13 @@ type Rehearser interface {
 	FindStoppedOthers() []string
 }
 
-// RecoverArgs is a command line of recover.
+// RecoverArgs are the arguments of recover that all choices share.
 type RecoverArgs struct {
-	choice.RecoverFlags
 	Dirs               []string
 	PD                 *describe.PDEvidence // nil: the command has no --pd, or PD runs
 	FailedStores       []uint64
 	Quick, RaftLost    bool
 	StoreID, ClusterID uint64
-	// OnlyPlan ends the rehearsal as soon as it has a plan.
-	OnlyPlan bool
 }
 
 // IsCluster tells whether the directories are judged as a cluster, and not as one store alone.

@@ -32,10 +32,10 @@ func (c *recommender) findLoss(next NextAction) Loss {
 		if planned := c.recovery.summarizeLoss(); planned != nil {
 			return announce(planned)
 		}
-	case next.Kind == RepairStore && c.rehearsedMend != nil:
-		return announce(c.rehearsedMend.StoreLoss)
+	case next.Kind == RepairStore && c.mending != nil:
+		return announce(c.mending.StoreLoss)
 	case next.Kind == RepairStore:
-		return announce(c.rehearsedTombstone.StoreLoss)
+		return announce(c.deletion.StoreLoss)
 	case c.awaitsResume():
 		return Loss{Summary: past, IsPast: true}
 	}
@@ -43,7 +43,7 @@ func (c *recommender) findLoss(next NextAction) Loss {
 }
 
 // summarizeLoss returns the loss of the recommended choice; nil if no dry run has made a plan.
-func (r *recoverRehearsal) summarizeLoss() *loss.Summary {
+func (r *recovery) summarizeLoss() *loss.Summary {
 	p := cmp.Or(r.Plan, r.planWithoutRewind, r.survey)
 	if p == nil {
 		return nil

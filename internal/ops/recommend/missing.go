@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/ops/nodestate"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
 )
 
 // This file lists the missing stores, which the suggested recover names in --failed-stores. check
@@ -77,6 +78,19 @@ func (c *recommender) findMissing() {
 	}
 }
 
+// correctMissing brings c.missing in line with the examination by recover. That sees more of a
+// damaged store than its check does: it restores lost ids and region records.
+//
+// It can also see less. For example, check reads the id 7 in a damaged block, and so misses store
+// 5. recover finds the id 5 there, and would refuse --failed-stores 5.
+func (c *recommender) correctMissing(found repair.Found) {
+	c.missing = slices.DeleteFunc(c.missing,
+		func(m MissingStore) bool { return !m.isGoneNode() && slices.Contains(found.IDs, m.ID) })
+	for _, m := range found.Missing {
+		c.addMissing(MissingStore{ID: m.Store, Address: m.Address})
+	}
+}
+
 // dropPossibleIDsOf returns unseen without the ids that may belong to s, a store that has lost its
 // id. That store is among the unseen ones, but is not missing.
 func (c *recommender) dropPossibleIDsOf(s *check.CheckResult,
@@ -85,7 +99,7 @@ func (c *recommender) dropPossibleIDsOf(s *check.CheckResult,
 	if i := slices.IndexFunc(unseen, hasSameAddress); i >= 0 {
 		return slices.Delete(unseen, i, i+1)
 	}
-	// s may have any id but that of a gone node. The rehearsal finds the other missing stores.
+	// s may have any id but that of a gone node. correctMissing adds the other missing stores.
 	return slices.DeleteFunc(unseen, func(m MissingStore) bool { return c.indexOfGoneNode(m) < 0 })
 }
 
@@ -139,15 +153,14 @@ func (c *recommender) indexOfGoneNode(store MissingStore) int {
 }
 
 // addMissing adds a store with an id to c.missing. If the list has it as a gone node without an id,
-// that entry gets the id. addMissing returns false if the id was in the list already.
-func (c *recommender) addMissing(store MissingStore) bool {
+// that entry gets the id.
+func (c *recommender) addMissing(store MissingStore) {
 	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
-		return false
+		return
 	}
 	if i := c.indexOfGoneNode(store); i >= 0 && c.missing[i].ID == 0 {
 		c.missing[i].ID = store.ID
 	} else {
 		c.missing = append(c.missing, store)
 	}
-	return true
 }

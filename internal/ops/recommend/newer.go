@@ -20,7 +20,7 @@ func (c *recommender) findUnsupported() problem.Problem {
 	return nil
 }
 
-// adoptUnsupported takes over the verdict of a rehearsal that has failed at records or log entries
+// adoptUnsupported takes over the verdict of a dry run that has failed at records or log entries
 // of a newer TiKV. Only the planner can tell them from damage, so each store alone has called these
 // records bad. adoptUnsupported returns false if err is no such verdict.
 func (c *recommender) adoptUnsupported(err error) bool {
@@ -37,7 +37,7 @@ func (c *recommender) adoptUnsupported(err error) bool {
 		}
 		problem.Sort(s.Problems)
 	}
-	c.recovery, c.rehearsedMend = nil, nil
+	c.recovery, c.mending = nil, nil
 	return true
 }
 

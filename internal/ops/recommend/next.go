@@ -9,8 +9,8 @@ import (
 )
 
 // This file chooses the one piece of advice with which check ends. It decides by the problems, and
-// by the rehearsals: silent dry runs of the repairs that might help. c.recovery is the rehearsal of
-// recover; nil if there was none.
+// by silent dry runs of the repairs that might help. c.recovery is that of recover; nil if there
+// was none.
 //
 // In hint.Say, backquotes enclose a command, and %D stands for directories.
 
@@ -49,7 +49,7 @@ func (c *recommender) chooseNext() NextAction {
 		}
 	}
 	if c.needsRecover() {
-		c.weighUnrehearsed()
+		c.weighBySurvey()
 		obstacle := c.findOnlineObstacle()
 		if obstacle == noObstacle {
 			return c.nextOnlineRecovery()
@@ -100,7 +100,7 @@ func (c *recommender) needsRecover() bool {
 		Unfinished: c.LastRepair.AwaitsRecover()})
 }
 
-// hasRecoverPlan tells whether check has rehearsed recover, and has got as far as a plan.
+// hasRecoverPlan tells whether the dry run of recover has got as far as a plan.
 func (c *recommender) hasRecoverPlan() bool { return c.recovery != nil && c.recovery.Plan != nil }
 
 // needsOwnStep tells whether the operator must deal with the error p before the cluster starts.
@@ -110,7 +110,7 @@ func (c *recommender) hasRecoverPlan() bool { return c.recovery != nil && c.reco
 // these hold:
 //   - There is an unusable directory, and no usable store has an error of its own.
 //   - p does not say that the directories belong to different clusters (ClusterMix).
-//   - The rehearsal of recover has made a plan for the usable stores.
+//   - The dry run of recover has made a plan for the usable stores.
 func (c *recommender) needsOwnStep(p problem.Problem) bool {
 	comesFromUnusable := len(c.unusable) > 0 && !c.hasDamagedStore() &&
 		!hasType[*problem.ClusterMix](p) && c.hasRecoverPlan()

@@ -78,7 +78,7 @@ func TestObstaclesToOnlineRecovery(t *testing.T) {
 		"DR Auto-Sync":    func(w *world) { w.Nodes.Live.PD.Sites = new(pdstate.Sites) },
 		"held servers":    func(w *world) { w.Nodes.Live.Holds = true },
 		"a damaged store": events["damaged"],
-		"a stopped store, too large to rehearse": func(w *world) {
+		"a stopped store, too large for a dry run": func(w *world) {
 			w.stores[0].Result.Running, w.repair = false, choice.UnknownOutcome()
 		},
 		"a region without a replica": func(w *world) {

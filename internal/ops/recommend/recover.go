@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 )
 
-// This file writes the advice to run recover. c.recovery has the flags that check has found in its
-// rehearsals, which are silent dry runs. The command gives up the stores in c.missing. So the
-// advice first says how to bring them back, and warns of all further losses.
+// This file writes the advice to run recover. c.recovery has its flags. The command gives up the
+// stores in c.missing. So the advice first says how to bring them back, and warns of all further
+// losses.
 //
 // Two flags of the command name absent servers:
 //   - --failed-stores has the missing stores, for which check has no usable directory.
@@ -110,7 +110,7 @@ func (c *recommender) adviseForEachCandidate() hint.Message {
 	return next
 }
 
-// recoverCommand returns the rehearsed command line, with the missing stores as --failed-stores.
+// recoverCommand returns the planned command line, with the missing stores as --failed-stores.
 func (c *recommender) recoverCommand(missing []MissingStore, t choice.RecoverFlags) hint.Message {
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
@@ -203,7 +203,7 @@ func (c *recommender) commandOf(way choice.Choice) hint.Message {
 // adviseRefusals says why a command will refuse, and what the operator can do then.
 func adviseRefusals(r choice.DryRun) (next hint.Message) {
 	if r.IsOutcomeUnknown() && len(r.Refusals) == 0 {
-		return hint.Words("the command reads all data itself. If it finds a further loss, it " +
+		return hint.Words("the command reads more than check has. If it finds a further loss, it " +
 			"refuses, and prints the flag that accepts it")
 	}
 	for _, p := range r.Announced {
@@ -216,7 +216,7 @@ func adviseRefusals(r choice.DryRun) (next hint.Message) {
 	return next
 }
 
-// announceLivingStores foresees a refusal that no rehearsal shows. With a deployment, recover looks
+// announceLivingStores foresees a refusal that no dry run shows. With a deployment, recover looks
 // at each store that it gives up, and may find a part of the data that check cannot use.
 func (c *recommender) announceLivingStores() (next hint.Message) {
 	for _, d := range c.unusable {
@@ -245,7 +245,7 @@ func (c *recommender) adviseRaft() hint.Message {
 	}
 	var dirs []string
 	for _, s := range c.usable {
-		if slices.ContainsFunc(s.Problems, isRaftMissing) {
+		if lacksRaftDir(s) {
 			dirs = append(dirs, s.Dir)
 		}
 	}

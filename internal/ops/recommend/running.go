@@ -103,12 +103,11 @@ func (c *recommender) nextIfUndamaged(down []string) NextAction {
 }
 
 // guessRecoverCommand guesses which recover command to suggest while stores run. Normally check
-// finds the flags by a rehearsal, but that needs stopped stores. The guess has a rewind, which
+// finds the flags by a dry run, but that needs stopped stores. The guess has a rewind, which
 // intact stores with a quorum need only if they are snapshots. In any other case,
-// weighUnrehearsed decides again.
-func (c *recommender) guessRecoverCommand() *recoverRehearsal {
-	r := &recoverRehearsal{raftLost: slices.ContainsFunc(c.errors(), isRaftMissing)}
+// weighBySurvey decides again.
+func (c *recommender) guessRecoverCommand() *recovery {
+	r := c.newRecovery()
 	r.Kind, r.DryRun = choice.Consistent, choice.UnknownOutcome()
-	r.seemsIntact = !c.hintsAtDamage()
 	return r
 }

@@ -12,7 +12,7 @@ import (
 // all have one, or if a repair must come first.
 func (c *recommender) nextForPending() (next NextAction) {
 	if c.Nodes.Live == nil || c.noQuorum || c.hasLostPDQuorum() || c.hasDamagedStore() ||
-		c.rehearsedMend != nil || c.needsIsolation() {
+		c.mending != nil || c.needsIsolation() {
 		return next
 	}
 	for _, p := range c.Nodes.Live.Pending {

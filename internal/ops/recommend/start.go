@@ -40,7 +40,7 @@ func (c *recommender) chooseStart() NextAction {
 	case c.awaitsResume():
 		return c.nextResume()
 	case c.joined && (!c.hasRecoverPlan() || c.noQuorum):
-		// Only a rehearsed plan and a quorum show that the cluster can start.
+		// Only a plan and a quorum show that the cluster can start.
 		return NextAction{}
 	case c.needsIsolation():
 		return c.nextIsolation().

@@ -11,8 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 )
 
-// This file finds the next step of check for a single store. check rehearses a repair, in a dry run
-// that prints nothing, before it suggests that repair.
+// This file finds the next step of check for a single store. check makes a silent dry run of a
+// repair before it suggests that repair.
 
 // mendKind is the kind of mend that the errors of one store need.
 type mendKind int
@@ -48,33 +48,33 @@ func isRaftMissing(p problem.Problem) bool {
 	return ok && part.NoRaftDir
 }
 
-// diagnoseStore chooses a repair for the only store of a check, and rehearses it. The first choice
+// diagnoseStore chooses a repair for the only store of a check, and plans it. The first choice
 // is mend. If mend solves no error, a store that is the entire cluster gets recover. Any other
 // store gets tombstone for the regions that keep TiKV from starting. diagnoseStore fails only if it
 // is interrupted.
 func (c *recommender) diagnoseStore() (err error) {
 	s := c.Stores[0]
 	switch {
-	// Rehearse nothing if there is no error, or if another step comes first: to copy a failing
+	// Plan nothing if there is no error, or if another step comes first: to copy a failing
 	// disk, to finish a repair, or to stop TiKV.
 	case c.HasBadSectors || c.LastRepair.Mixed() || s.Running || len(c.errors()) == 0:
 	case c.findUnsupported() != nil || c.hasUncheckedData():
 	case mendKindOf(s) != needsNoMend:
-		c.rehearsedMend, err = c.findMendCommand()
-		if err != nil || c.adoptUnsupported(c.rehearsedMend.Err) {
+		c.mending, err = c.findMendCommand()
+		if err != nil || c.adoptUnsupported(c.mending.Err) {
 			return err
 		}
-		c.dropGarbage(c.rehearsedMend.Plan)
+		c.dropGarbage(c.mending.Plan)
 		if len(c.errors()) == 0 {
-			c.rehearsedMend = nil
+			c.mending = nil
 		}
 	case !s.HasOtherReplicas() && !c.checksOnlySomeNodes(): // the store is the entire cluster
-		err = c.diagnose() // rehearses recover
+		err = c.diagnose() // plans recover
 	case len(findStuckRegions(c.errors())) > 0:
 		regions := findStuckRegions(c.errors())
-		c.rehearsedTombstone = &tombstoneRehearsal{regions, c.rehearser.Tombstone(regions)}
-		if errs.IsInterrupted(c.rehearsedTombstone.Err) {
-			return c.rehearsedTombstone.Err
+		c.deletion = &tombstoneCommand{regions, c.planner.Tombstone(regions)}
+		if errs.IsInterrupted(c.deletion.Err) {
+			return c.deletion.Err
 		}
 	}
 	return err
@@ -84,13 +84,13 @@ func (c *recommender) diagnoseStore() (err error) {
 // the only store needs other stores that do not run. They may have the same errors, and the same
 // advice on each node would delete every replica. Otherwise the result does not exist.
 func (c *recommender) nextIfOthersAreDown(errors []problem.Problem) NextAction {
-	m := c.rehearsedMend
-	needsOthers := c.rehearsedTombstone != nil || slices.ContainsFunc(errors, isCuredByTombstone) ||
+	m := c.mending
+	needsOthers := c.deletion != nil || slices.ContainsFunc(errors, isCuredByTombstone) ||
 		m != nil && (m.Others == plan.OthersWhole || len(m.Refusals) > 0)
 	if !needsOthers || !c.hasDeployment() || !c.Stores[0].HasOtherReplicas() {
 		return NextAction{}
 	}
-	down := c.rehearser.FindStoppedOthers()
+	down := c.planner.FindStoppedOthers()
 	if len(down) == 0 {
 		return NextAction{}
 	}
@@ -111,12 +111,12 @@ func isCuredByTombstone(p problem.Problem) bool {
 		hasType[*problem.SnapshotFiles](p) || hasType[*problem.OrphanRegion](p)
 }
 
-// nextFromStoreRehearsal suggests the mend or the tombstone that diagnoseStore has rehearsed,
-// unless the rehearsal has failed. A refusal is no failure: it names problems that the operator
+// nextStoreRepair suggests the mend or the tombstone that diagnoseStore has planned,
+// unless the dry run has failed. A refusal is no failure: it names problems that the operator
 // must settle, and becomes a part of the advice. The result does not exist without a
 // suggestion.
-func (c *recommender) nextFromStoreRehearsal() NextAction {
-	mending, deletion := c.rehearsedMend, c.rehearsedTombstone
+func (c *recommender) nextStoreRepair() NextAction {
+	mending, deletion := c.mending, c.deletion
 	switch {
 	case mending != nil && !mending.Fails():
 		return c.nextMend(mending).covering(isCuredByMend)
@@ -129,11 +129,11 @@ func (c *recommender) nextFromStoreRehearsal() NextAction {
 	return NextAction{}
 }
 
-// nextMend returns the rehearsed mend command, after the conditions under which it is safe. check
+// nextMend returns the planned mend command, after the conditions under which it is safe. check
 // has seen only one store, so the operator must verify them. --other-replicas=whole may delete
 // damaged replicas, and so needs sound other stores. --raft-lost needs a raft directory that is
 // really lost.
-func (c *recommender) nextMend(m *mendRehearsal) NextAction {
+func (c *recommender) nextMend(m *mendCommand) NextAction {
 	var flags []hint.Arg
 	var conditions hint.Message
 	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
@@ -223,44 +223,38 @@ func findStuckRegions(errors []problem.Problem) (regions []uint64) {
 	return slices.Compact(regions)
 }
 
-// mendRehearsal is a command line of mend, and its rehearsal.
-type mendRehearsal struct {
+// mendCommand is a command line of mend, and its dry run.
+type mendCommand struct {
 	plan.Mend
-	// raftLost is --raft-lost. findMendCommand sets it if a rehearsal misses the raft directory.
-	raftLost bool
+	raftLost bool // --raft-lost
 	choice.DryRun
 }
 
 // findMendCommand finds the flags with which mend repairs the only store of a check. If mend needs
 // to know the state of the other replicas, it assumes that they are intact. It fails only if it is
 // interrupted.
-func (c *recommender) findMendCommand() (*mendRehearsal, error) {
+func (c *recommender) findMendCommand() (*mendCommand, error) {
 	// If no file is damaged, but single records are broken, mend needs --key all (Mend.Records).
 	kind := mendKindOf(c.Stores[0])
-	m := &mendRehearsal{Mend: plan.Mend{Records: kind == needsRecordMend}}
-	asksForOthers := func(p problem.Record) bool {
-		return p.Name == new(problem.OtherReplicas).Name()
+	m := &mendCommand{Mend: plan.Mend{Records: kind == needsRecordMend},
+		raftLost: lacksRaftDir(c.Stores[0])}
+	m.DryRun = c.planner.Mend(m.Mend, m.raftLost)
+	// If the dry run takes too long, assume that a store with other replicas needs them.
+	needsOthers := m.IsOutcomeUnknown() && c.Stores[0].HasOtherReplicas() ||
+		slices.ContainsFunc(m.Refusals,
+			func(p problem.Record) bool { return p.Name == new(problem.OtherReplicas).Name() })
+	if needsOthers && !errs.IsInterrupted(m.Err) {
+		m.Others = plan.OthersWhole
+		m.DryRun = c.planner.Mend(m.Mend, m.raftLost)
 	}
-	// Add the flag that each rehearsal asks for: --raft-lost, or --other-replicas=whole. If the
-	// rehearsal takes too long, assume that a store with other replicas needs the second one.
-	for {
-		m.DryRun = c.rehearser.Mend(m.Mend, m.raftLost)
-		unknown := m.IsOutcomeUnknown() && c.Stores[0].HasOtherReplicas()
-		switch {
-		case errs.IsInterrupted(m.Err):
-			return nil, m.Err
-		case m.LacksRaftDir() && !m.raftLost:
-			m.raftLost = true
-		case m.Others == "" && (unknown || slices.ContainsFunc(m.Refusals, asksForOthers)):
-			m.Others = plan.OthersWhole
-		default:
-			return m, nil
-		}
+	if errs.IsInterrupted(m.Err) {
+		return nil, m.Err
 	}
+	return m, nil
 }
 
-// tombstoneRehearsal is a command line of tombstone, and its rehearsal.
-type tombstoneRehearsal struct {
+// tombstoneCommand is a command line of tombstone, and its dry run.
+type tombstoneCommand struct {
 	regions []uint64
 	choice.DryRun
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
@@ -60,10 +61,11 @@ func (c *recommender) wouldRepeatChangeNothing(repairID string) bool {
 	// Without PD's safe point, the garbage of a replica can look like a difference.
 	withPD := *c
 	withPD.joinPD()
-	// The quick rehearsal mostly decides. But the repair may have cured damage in old SSTs.
+	// The quick dry run mostly decides. But the repair may have cured damage in old SSTs.
 	for _, quick := range []bool{true, false} {
-		r := c.rehearser.Recover(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed,
-			PD: withPD.pdEvidence, Quick: quick, OnlyPlan: quick})
+		c.planner.Examine(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed,
+			PD: withPD.pdEvidence, Quick: quick})
+		r := c.planner.Plan(last.Failed, choice.RecoverFlags{Kind: choice.KeepAll}, quick)
 		if r.Err != nil || r.Plan == nil || r.Plan.Busy() > 0 {
 			return false
 		}
@@ -86,7 +88,7 @@ func (c *recommender) nextForUnrepaired() NextAction {
 	if !c.hasDeployment() {
 		reason = "stop PD and all stores, and repeat the repair"
 	}
-	next := do(Other, reason, last.Repeat).covering(isCuredByRepeat) // it is not rehearsed
+	next := do(Other, reason, last.Repeat).covering(isCuredByRepeat) // it has had no dry run
 	next.offersResume = true
 	if last.ToTS == 0 || !last.IsInService && !c.HasRunningStore() {
 		return next

@@ -5,7 +5,7 @@
 //	action.go     the output
 //	cluster.go    which stores a repair can use, and which are missing
 //	nodata.go     the verdict if no store has data, or none was checked
-//	rehearsal.go  the flags of recover, by trial; store.go does so for a single store
+//	recovery.go   the flags of recover; unusable.go: bad stores; store.go: a single store
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
 //	foreign.go    the stores of another cluster
 //	service.go    Pending pods, and a missing TiDB
@@ -19,7 +19,7 @@
 //	summary.go    the last line
 //	repaired.go   the next action of status and undo
 //
-// A rehearsal is a dry run that prints nothing. No repair of stopped stores is advised without one.
+// No repair of stopped stores is advised without a silent dry run.
 package recommend
 
 import (
@@ -37,7 +37,7 @@ import (
 
 // Verdict is the result of Decide.
 type Verdict struct {
-	// Stores are those of the Facts, with their final problems: a rehearsal can correct these.
+	// Stores are those of the Facts, with their final problems: a dry run can correct these.
 	Stores []*check.CheckResult
 	Dirs   []Dir
 	// Between has the problems that no directory shows alone. Compared is false if the directories
@@ -83,7 +83,7 @@ const (
 // recommender is the working state of Decide, in the order in which its steps fill it.
 type recommender struct {
 	Facts
-	rehearser Rehearser
+	planner Planner
 	// joined is IsCluster, from before any directory of PD was set aside.
 	joined bool
 
@@ -97,16 +97,16 @@ type recommender struct {
 	admission  admission.Result
 	noData     *problem.NoData // nil if a store has data, or may have
 
-	// From the rehearsals. A run rehearses at most one of recover, mend and tombstone.
-	diagnosis          // the missing stores, and the rehearsed recover
-	rehearsedMend      *mendRehearsal
-	rehearsedTombstone *tombstoneRehearsal
+	// From the dry runs. A run plans at most one of recover, mend and tombstone.
+	diagnosis          // the missing stores, and the planned recover
+	mending      *mendCommand
+	deletion *tombstoneCommand
 }
 
-// Decide returns the verdict on some facts, and does not change them. It fails only if a rehearsal
+// Decide returns the verdict on some facts, and does not change them. It fails only if a dry run
 // is interrupted.
-func Decide(f Facts, r Rehearser) (*Verdict, error) {
-	c := &recommender{Facts: f, rehearser: r, joined: f.IsCluster()}
+func Decide(f Facts, r Planner) (*Verdict, error) {
+	c := &recommender{Facts: f, planner: r, joined: f.IsCluster()}
 	c.Stores = nil
 	for _, s := range f.Stores {
 		own := *s
@@ -161,7 +161,7 @@ func Decide(f Facts, r Rehearser) (*Verdict, error) {
 	return v, nil
 }
 
-// examine compares the directories, and rehearses the repair that they may need.
+// examine compares the directories, and plans the repair that they may need.
 func (c *recommender) examine() error {
 	switch {
 	case len(c.Stores) == 0:

@@ -28,10 +28,10 @@ const testCluster = 7
 // world is the input of Decide: three stores with one region, their PD, and how recover would end.
 type world struct {
 	Facts
-	Rehearser // nil: no test rehearses the repair of one store
+	Planner // nil: no test plans the repair of one store
 	pds       []*pd.MemberState
 	stores    []check.Portable
-	// repair is the rehearsal if stores are lost or damaged.
+	// repair is the dry run if stores are lost or damaged.
 	repair choice.DryRun
 	// outage is the one that a survey finds.
 	outage *report.Outage
@@ -64,8 +64,10 @@ func newWorld() *world {
 	return w
 }
 
-func (w *world) Recover(args RecoverArgs) choice.DryRun {
-	if len(args.FailedStores) > 1 || len(w.stores[0].Problems) > 0 {
+func (w *world) Examine(RecoverArgs) repair.Found { return repair.Found{} }
+
+func (w *world) Plan(failedStores []uint64, _ choice.RecoverFlags, _ bool) choice.DryRun {
+	if len(failedStores) > 1 || len(w.stores[0].Problems) > 0 {
 		return w.repair
 	}
 	return choice.DryRun{Plan: &plan.Plan{Final: true}}

@@ -35,8 +35,6 @@ type Host struct {
 	Scan scan.Options
 	// Running lets a witness, or the store of a dry run, open while TiKV runs on it; may be nil.
 	Running *scan.Running
-	// Logs is for collect.Options, if check has enabled it.
-	Logs *collect.LogCache
 	// Threads is shared by the stores that work side by side, unless Job.Threads is set.
 	Threads int
 }

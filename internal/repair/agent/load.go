@@ -15,7 +15,7 @@ import (
 // predicts a duration from it. Computing it reads no old rows.
 type Load struct {
 	All, Quick int64 // bytes, without and with Job.Quick
-	// Passed is the part of All that the command `check` has read already. Its rehearsal of a
+	// Passed is the part of All that the command `check` has read already. Its dry run of a
 	// repair does not read that part again.
 	Passed   int64
 	Replicas int
@@ -58,7 +58,7 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 // pass lacks: the versions that a rewind deletes, checksums by another rule, or the state of
 // Titan's files.
 func countSkippedReplicas(s *scan.Store, j Job) (n int) {
-	earlierPass := s.Passed()
+	earlierPass := s.Passed
 	lacksSums := j.Sums != nil && (earlierPass.Rule == nil || *earlierPass.Rule != *j.Sums)
 	if j.Rewinds || lacksSums {
 		return 0

@@ -54,6 +54,8 @@ type openedStore struct {
 	// firstDamage is the first error with which a read has met a damaged file. It stays nil with
 	// ReadAll.
 	firstDamage atomic.Pointer[error]
+	// rollBack is set from Savepoint to Restart.
+	rollBack func() error
 }
 
 // openAny opens a store through the function open. It accepts a damaged store, unless how is
@@ -173,7 +175,7 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	if err != nil {
 		return nil, a.explainStop(a.explainUnreadable(err))
 	}
-	a.opened, a.logs = s, a.chooseLogCache()
+	a.opened, a.logs = s, collect.NewLogCache(j.Memory)
 	if j.OnlyAnswers {
 		// A mend repairs another store. Let the guard look up rows in this one.
 		a.local.Attach(guarded(s.Store, j.Now))

@@ -20,16 +20,6 @@ func (a *agent) writeReport(ctx context.Context, o collect.Options, out io.Write
 	return rpc.Empty{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
 }
 
-// chooseLogCache returns the cache of check, or else one for the opened store alone.
-func (a *agent) chooseLogCache() *collect.LogCache {
-	if a.host.Logs.IsEnabled() {
-		return a.host.Logs
-	}
-	own := new(collect.LogCache)
-	own.Enable(a.job.Memory)
-	return own
-}
-
 // summarizeLogs lets one pass over the long raft logs serve both the search for damage and the
 // report. It leaves out a store that shows damage: healing may change its logs.
 func (a *agent) summarizeLogs(ctx context.Context) error {

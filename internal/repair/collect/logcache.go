@@ -16,24 +16,19 @@ import (
 
 // LogCache lets the reports of one store read the applied entries of a long raft log only once.
 // Without it, each report reads them twice. Their summary depends on nothing but the log and the
-// records of the replica. Unapplied entries are read for each report. It keeps nothing before
-// Enable.
+// records of the replica. Unapplied entries are read for each report.
 type LogCache struct {
 	// room is the free memory, in bytes. If it has run out, no further log is kept.
 	room    atomic.Int64
 	regions map[uint64]*appliedLog
 }
 
-// Enable lets the cache take about an eighth of a store's memory. Only the first call counts.
-func (c *LogCache) Enable(memory int64) {
-	if !c.IsEnabled() {
-		c.regions = map[uint64]*appliedLog{}
-		c.room.Store(memory / 8)
-	}
+// NewLogCache returns a cache that takes about an eighth of a store's memory.
+func NewLogCache(memory int64) *LogCache {
+	c := &LogCache{regions: map[uint64]*appliedLog{}}
+	c.room.Store(memory / 8)
+	return c
 }
-
-// IsEnabled accepts nil.
-func (c *LogCache) IsEnabled() bool { return c != nil && c.regions != nil }
 
 // appliedLog is the state of a grouper after the last applied entry.
 type appliedLog struct {

@@ -41,7 +41,7 @@ type Options struct {
 	// Others show whether the rows of a deleted replica survive; nil without a deployment.
 	Others repair.Others
 
-	mayRun bool // set by Rehearse
+	mayRun bool // set by Precheck
 }
 
 // Command is the name of a command that changes regions of one store.
@@ -119,9 +119,9 @@ func Edit(ctx context.Context, store rpc.Client, o Options) (*agent.Result, erro
 		})
 }
 
-// Rehearse makes a dry run of Edit on a store that may be running. It returns the problems and the
+// Precheck makes a dry run of Edit on a store that may be running. It returns the problems and the
 // error that the stop of that store cannot change, such as a region that is not there.
-func Rehearse(ctx context.Context, store rpc.Client, o Options) (lasting []problem.Record,
+func Precheck(ctx context.Context, store rpc.Client, o Options) (lasting []problem.Record,
 	_ error) {
 	o.DryRun, o.mayRun = true, true
 	o.Preview = func(r *agent.Result) {

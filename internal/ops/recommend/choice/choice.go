@@ -2,7 +2,7 @@
 // table.go has the rule. Each choice is a value with its price, its refusals, and what stays wrong
 // after it, which the text, the page and --json all print.
 //
-// The package reads no store. The caller rehearses each command for it.
+// The package reads no store. The caller makes the dry run of each command for it.
 package choice
 
 import (
@@ -91,7 +91,7 @@ type Price struct {
 	*report.Price         // nil: they were not counted
 }
 
-// setPrice takes the price that the command's own preview will state. If the rehearsal has not got
+// setPrice takes the price that the command's own preview will state. If the dry run has not got
 // that far, it takes the planner's estimate.
 func (c *Choice) setPrice(estimate Price) {
 	c.Price = &estimate
@@ -121,7 +121,7 @@ func (c Choice) precedesAllSigns() bool {
 
 // Facts are what check knows before it chooses.
 type Facts struct {
-	// Plain is the rehearsal of recover without a rewind. With OnlyPlanned it has stopped at its
+	// Plain is the dry run of recover without a rewind. With OnlyPlanned it has stopped at its
 	// plan, and so lacks the refusals of the later steps.
 	Plain       DryRun
 	OnlyPlanned bool
@@ -129,8 +129,8 @@ type Facts struct {
 	Repaired bool
 }
 
-// Decide returns the choices. The last one is the advice. rehearse makes an entire dry run.
-func Decide(f Facts, rehearse func(RecoverFlags) DryRun) []Choice {
+// Decide returns the choices. The last one is the advice. dryRun makes an entire dry run.
+func Decide(f Facts, dryRun func(RecoverFlags) DryRun) []Choice {
 	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: f.Plain}
 	if keep.Plan == nil {
 		return []Choice{keep}
@@ -141,24 +141,24 @@ func Decide(f Facts, rehearse func(RecoverFlags) DryRun) []Choice {
 		return []Choice{keep}
 	}
 	if f.OnlyPlanned && keep.changesStores() {
-		keep.DryRun = rehearse(keep.RecoverFlags)
+		keep.DryRun = dryRun(keep.RecoverFlags)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
 	if keep.changesStores() {
-		keep = acceptHarmless(keep, rehearse)
+		keep = acceptHarmless(keep, dryRun)
 		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
-	return weigh(keep, f.Plain.Plan, rehearse)
+	return weigh(keep, f.Plain.Plan, dryRun)
 }
 
-// DecideUnrehearsed is Decide if stores run, or if a rehearsal would take too long. survey is the
+// DecideBySurvey is Decide if stores run, or if a dry run would take too long. survey is the
 // result of repair.Survey. If it is nil, nothing justifies a rewind; the preview may still
 // recommend one.
 //
 // Running stores do not show whether they are snapshots of different moments. If they may be, and
 // no region is in doubt otherwise, the command gets --to-ts consistent. That flag then rewinds only
 // such snapshots, however late the operator pastes it.
-func DecideUnrehearsed(unknown DryRun, survey *plan.Plan, mayBeUnsynced bool) []Choice {
+func DecideBySurvey(unknown DryRun, survey *plan.Plan, mayBeUnsynced bool) []Choice {
 	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: unknown}
 	if survey == nil {
 		return []Choice{keep}
@@ -172,7 +172,7 @@ func DecideUnrehearsed(unknown DryRun, survey *plan.Plan, mayBeUnsynced bool) []
 
 // weigh returns keep and the rewinds, the recommended choice last. plain is the plan without a
 // rewind.
-func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) DryRun) []Choice {
+func weigh(keep Choice, plain *plan.Plan, dryRun func(RecoverFlags) DryRun) []Choice {
 	if keep.basis = plain.Verdict(); keep.basis == nil {
 		return []Choice{keep}
 	}
@@ -180,7 +180,7 @@ func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) DryRun) []
 	if best.Kind == KeepAll && keep.isNoRepair() {
 		return []Choice{keep}
 	}
-	choices := append([]Choice{keep}, listRewinds(plain, best, rehearse)...)
+	choices := append([]Choice{keep}, listRewinds(plain, best, dryRun)...)
 	i := slices.IndexFunc(choices, func(c Choice) bool { return c.Kind == best.Kind })
 	if i == 0 || i > 0 && prefersRewind(keep, choices[i]) {
 		choices[i].Reason = best.Reason
@@ -190,9 +190,9 @@ func weigh(keep Choice, plain *plan.Plan, rehearse func(RecoverFlags) DryRun) []
 	return slices.Concat(choices[:i], choices[i+1:], choices[i:i+1])
 }
 
-// listRewinds rehearses the rewinds that can repair something.
+// listRewinds plans the rewinds that can repair something.
 func listRewinds(plain *plan.Plan, best Recommendation,
-	rehearse func(RecoverFlags) DryRun) (rewinds []Choice) {
+	dryRun func(RecoverFlags) DryRun) (rewinds []Choice) {
 	v := plain.Verdict()
 	add := func(c Choice, t mvcc.TS, estimate *report.Price) {
 		c.basis = v
@@ -200,22 +200,22 @@ func listRewinds(plain *plan.Plan, best Recommendation,
 		rewinds = append(rewinds, c)
 	}
 	if recoverypoint.Cures(plain) && (best.Kind == Consistent || !v.Outage.IsTooLate(v.TS)) {
-		rewind := rehearseRewind(RecoverFlags{Kind: Consistent}, rehearse)
+		rewind := planRewind(RecoverFlags{Kind: Consistent}, dryRun)
 		v = cmp.Or(rewind.StaysWrong(), v)
 		add(rewind, v.TS, v.Price)
 		if best.Kind == Short {
-			add(rehearseRewind(best.RecoverFlags, rehearse), best.T, nil)
+			add(planRewind(best.RecoverFlags, dryRun), best.T, nil)
 		}
 	}
 	if t := v.SilentSince; t != 0 {
-		add(rehearseRewind(RecoverFlags{Kind: Earlier, T: t}, rehearse), t, v.SilentPrice)
+		add(planRewind(RecoverFlags{Kind: Earlier, T: t}, dryRun), t, v.SilentPrice)
 	}
 	return rewinds
 }
 
-// rehearseRewind rehearses a rewind.
-func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) DryRun) Choice {
-	return acceptHarmless(Choice{RecoverFlags: t, DryRun: rehearse(t)}, rehearse)
+// planRewind makes the dry run of a rewind.
+func planRewind(t RecoverFlags, dryRun func(RecoverFlags) DryRun) Choice {
+	return acceptHarmless(Choice{RecoverFlags: t, DryRun: dryRun(t)}, dryRun)
 }
 
 // acceptHarmless lets the command accept the refusals that cost no data:
@@ -223,8 +223,8 @@ func rehearseRewind(t RecoverFlags, rehearse func(RecoverFlags) DryRun) Choice {
 //   - PD's snapshot was taken shortly before those of the stores.
 //   - A Short rewind keeps the older partial transactions, which is its purpose.
 //
-// One refusal can hide the other, so each new flag needs another rehearsal.
-func acceptHarmless(c Choice, rehearse func(RecoverFlags) DryRun) Choice {
+// One refusal can hide the other, so each new flag needs another dry run.
+func acceptHarmless(c Choice, dryRun func(RecoverFlags) DryRun) Choice {
 	for {
 		i := slices.IndexFunc(c.Refusals, func(p problem.Record) bool {
 			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD() ||
@@ -235,7 +235,7 @@ func acceptHarmless(c Choice, rehearse func(RecoverFlags) DryRun) Choice {
 			return c
 		}
 		c.Accepts = append(slices.Clip(c.Accepts), c.Refusals[i])
-		c.DryRun = rehearse(c.RecoverFlags)
+		c.DryRun = dryRun(c.RecoverFlags)
 	}
 }
 
@@ -267,7 +267,7 @@ func jobOf(p problem.Record) (job problem.JobAtT) {
 
 func isResumingJob(p problem.Record) bool { return jobOf(p).Resumes }
 
-// prefersRewind tells whether a rewind stays recommended after its rehearsal. It does if a tear is
+// prefersRewind tells whether a rewind stays recommended after its dry run. It does if a tear is
 // proven, and some flag lets it run. Otherwise it must not risk more than it prevents.
 func prefersRewind(keep, rewind Choice) bool {
 	if keep.isNoRepair() {
@@ -308,11 +308,11 @@ type Signs struct {
 	Errors, Curable bool
 	// Unfinished: the last repair has left work to recover.
 	Unfinished bool
-	// Planned: the rehearsal without a rewind has got as far as a plan.
+	// Planned: the dry run without a rewind has got as far as a plan.
 	Planned bool
 }
 
-// IsNeeded tells whether the cluster needs the recover that r has rehearsed.
+// IsNeeded tells whether the cluster needs the recover whose dry run is r.
 func (r DryRun) IsNeeded(s Signs) bool {
 	switch {
 	case r.IsOutcomeUnknown():

@@ -22,7 +22,7 @@ var end = mvcc.FromTime(time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC), false)
 
 func ago(d time.Duration) mvcc.TS { return recoverypoint.Before(end, d) }
 
-// planned returns a rehearsal that changes a store, and has this verdict.
+// planned returns a dry run that changes a store, and has this verdict.
 func planned(v report.Consistency) DryRun {
 	v.Newest = end
 	v.Outage = cmp.Or(v.Outage,
@@ -32,7 +32,7 @@ func planned(v report.Consistency) DryRun {
 		Stores: []plan.StorePlan{{Rewind: true}}}}
 }
 
-// rewindMeets returns rehearsals that end with err, or with the problems that they do not accept.
+// rewindMeets returns dry runs that end with err, or with the problems that they do not accept.
 func rewindMeets(err error, problems ...problem.Problem) func(RecoverFlags) DryRun {
 	return func(t RecoverFlags) DryRun {
 		r := planned(report.Consistency{TS: ago(2 * time.Second), Price: &report.Price{Commits: 5}})
@@ -66,7 +66,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 7, Action: "ADD INDEX"}}}
 	restore := &problem.JobAtT{Jobs: []tidb.Job{{Kind: tidb.JobRestore}}}
 	for name, c := range map[string]struct {
-		rehearse         func(RecoverFlags) DryRun
+		dryRun         func(RecoverFlags) DryRun
 		ifUnsure, ifTorn string
 		saysIfUnsure     string
 	}{
@@ -93,7 +93,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		for torn, want := range []string{c.ifUnsure, c.ifTorn} {
 			plain := planned(report.Consistency{TS: ago(2 * time.Second), Torn: torn})
 			plain.Plan.Verdict().Outage.Unsynced = torn == 0 // or no rewind is recommended
-			all := Decide(Facts{Plain: plain}, c.rehearse)
+			all := Decide(Facts{Plain: plain}, c.dryRun)
 			described := Describe(all, commandOf)
 			if len(all) != 2 || described[1].Command != want || described[0].Advised {
 				t.Fatalf("%s, %d torn: %+v, want %q last", name, torn, described, want)
@@ -117,7 +117,7 @@ func TestKinds(t *testing.T) {
 		want []Kind
 	}{
 		"no lag":              {Facts{Plain: planned(report.Consistency{})}, []Kind{KeepAll}},
-		"not rehearsed":       {Facts{Plain: UnknownOutcome()}, []Kind{KeepAll}},
+		"no dry run":       {Facts{Plain: UnknownOutcome()}, []Kind{KeepAll}},
 		"only torn":           {Facts{Plain: sound}, []Kind{KeepAll, Consistent}},
 		"and repaired before": {Facts{Plain: sound, Repaired: true}, []Kind{KeepAll}},
 		"an old suspicion":    {Facts{Plain: suspected}, []Kind{Earlier, KeepAll}},

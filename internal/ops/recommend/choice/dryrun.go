@@ -11,9 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 )
 
-// Before check suggests a repair, it rehearses the command: it makes a dry run that prints nothing.
+// Before check suggests a repair, it makes a dry run of the command that prints nothing.
 //
-// A rehearsal ends in one of four ways. It works. It is refused, because of problems that the
+// A dry run ends in one of four ways. It works. It is refused, because of problems that the
 // operator has to settle. It fails with another error. Or its outcome is unknown, because it would
 // take too long.
 
@@ -25,9 +25,7 @@ type DryRun struct {
 	// Refusals are the problems that the operator would have to settle.
 	Refusals []problem.Record
 	// Announced has one of the Refusals for each name, as the command's preview groups them.
-	// MissingStores are the stores that they call missing.
 	Announced     []problem.Record
-	MissingStores []uint64
 	// Forecast says how long the command would read, with and without --quick.
 	Forecast repair.Forecast
 	// MetDamage: a dry run with --quick has met damage, and so has begun to read all data.
@@ -36,11 +34,11 @@ type DryRun struct {
 	Err error
 }
 
-// UnknownOutcome stands in for a rehearsal that cannot be made, because stores run. check treats it
+// UnknownOutcome stands in for a dry run that cannot be made, because stores run. check treats it
 // like one that would take too long.
 func UnknownOutcome() DryRun { return DryRun{Err: repair.ErrTooLong} }
 
-// IsOutcomeUnknown tells whether the rehearsal was given up, or never made.
+// IsOutcomeUnknown tells whether the dry run was given up, or never made.
 func (r DryRun) IsOutcomeUnknown() bool { return errors.Is(r.Err, repair.ErrTooLong) }
 
 // changesStores tells whether the plan of the command has something to do.
@@ -59,11 +57,6 @@ func (r DryRun) isRefusedBeforeFullPlan() bool {
 func (r DryRun) Fails() bool {
 	isRefusal := len(r.Refusals) > 0 && !errs.Unreadable(r.Err)
 	return r.Err != nil && !isRefusal && !r.IsOutcomeUnknown()
-}
-
-// LacksRaftDir tells whether the command would end at a store without a raft directory.
-func (r DryRun) LacksRaftDir() bool {
-	return r.Fails() && errors.Is(r.Err, errs.ErrNoRaftDir)
 }
 
 func isFatal(p problem.Record) bool { return !p.Forceable }

@@ -18,8 +18,8 @@ type JSON struct {
 	Price      *Price              `json:"price,omitempty"`
 	StaysWrong *report.Consistency `json:"consistency,omitempty"`
 	Refusals   []problem.Record    `json:"refusals"`
-	// Rehearsed is false if the command may refuse for more reasons than Refusals.
-	Rehearsed bool   `json:"rehearsed"`
+	// IsComplete is false if the command may refuse for more reasons than Refusals.
+	IsComplete bool   `json:"rehearsed"`
 	Failure   string `json:"failure,omitempty"`
 }
 
@@ -29,7 +29,7 @@ func Describe(choices []Choice, command func(Choice) hint.Message) (out []JSON) 
 		j := JSON{RecoverFlags: c.RecoverFlags, Advised: i == len(choices)-1, Reason: c.Reason,
 			Price:      c.Price,
 			StaysWrong: c.StaysWrong(), Refusals: append([]problem.Record{}, c.Refusals...),
-			Rehearsed: !c.IsOutcomeUnknown()}
+			IsComplete: !c.IsOutcomeUnknown()}
 		if c.Fails() {
 			j.Failure = errs.Reason(c.Err)
 		} else if j.Advised || !c.isNoRepair() {

@@ -82,14 +82,14 @@ func TestShortRewindAcceptsOlderPartialTransactions(t *testing.T) {
 	}
 }
 
-// comparePreviews demands that check recommends the same with and without rehearsals, and that only
+// comparePreviews demands that check recommends the same with and without dry runs, and that only
 // the previews of its other choices object.
 func comparePreviews(t *testing.T, name string, o *report.Outage) {
 	plain := planned(report.Consistency{TS: o.ConsistentTS, SilentSince: ago(2 * time.Hour),
 		Outage: o})
-	all, want := DecideUnrehearsed(UnknownOutcome(), plain.Plan, true), Recommend(o).Kind
-	rehearsed := Decide(Facts{Plain: plain}, rewindMeets(nil))
-	if all[len(all)-1].Kind != want || rehearsed[len(rehearsed)-1].Kind != want {
+	all, want := DecideBySurvey(UnknownOutcome(), plain.Plan, true), Recommend(o).Kind
+	planned := Decide(Facts{Plain: plain}, rewindMeets(nil))
+	if all[len(all)-1].Kind != want || planned[len(planned)-1].Kind != want {
 		t.Errorf("%s: check does not end with %s", name, want)
 	}
 	for _, c := range all {
@@ -108,7 +108,7 @@ func TestNoPromiseAfterASignOfLag(t *testing.T) {
 		r := planned(report.Consistency{TS: ago(time.Second),
 			Silent: report.Tables{Regions: silent}})
 		r.Plan.Verdict().Outage.Unsynced = true
-		for _, all := range [][]Choice{DecideUnrehearsed(UnknownOutcome(), r.Plan, false),
+		for _, all := range [][]Choice{DecideBySurvey(UnknownOutcome(), r.Plan, false),
 			Decide(Facts{Plain: r}, func(RecoverFlags) DryRun { return r })} {
 			if got := screen(all); strings.Contains(got, "last consistent time") != (silent == 0) {
 				t.Errorf("with %d older signs: %s", silent, got)
@@ -125,7 +125,7 @@ func TestRunningStoresWithoutASignOfLag(t *testing.T) {
 	} {
 		survey := planned(report.Consistency{}).Plan
 		survey.Verdict().Outage = o
-		if all := DecideUnrehearsed(UnknownOutcome(), survey, true); all[len(all)-1].Kind != want {
+		if all := DecideBySurvey(UnknownOutcome(), survey, true); all[len(all)-1].Kind != want {
 			t.Errorf("%+v: want %s", o, want)
 		}
 	}

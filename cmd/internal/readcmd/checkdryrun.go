@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -22,33 +21,61 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
-// rehearser implements recommend.Rehearser for one run of check. It turns each command line into
-// the options of a dry run that prints nothing.
-type rehearser struct {
+// planner implements recommend.Planner for one run of check. It turns each command line into the
+// options of a dry run that prints nothing.
+type planner struct {
 	*App
 	ctx context.Context
 	run *checkRun
+
+	// examined are the stores of the last Examine, and args its arguments.
+	examined *repair.Examined
+	args     recommend.RecoverArgs
+	clients  []rpc.Client
 }
 
-func (r rehearser) Recover(args recommend.RecoverArgs) (out choice.DryRun) {
-	o := r.newOptions(agent.CommandRecover, &out, args.Forced())
-	o.Quick, o.RaftLost, o.Rehearsal.OnlyPlan = args.Quick, args.RaftLost, args.OnlyPlan
-	o.Rehearsal.HasReadOldData = !r.run.Quick && !r.run.HasRunningStore()
-	o.StoreID, o.ClusterID, o.Plan.FailedStores = args.StoreID, args.ClusterID, args.FailedStores
-	o.Plan.Consistent, o.Plan.ToTS = args.Kind == choice.Consistent, args.T
-	o.PD = r.reportPD(args)
-	out.Err = r.tryOn(args.Dirs, func(stores []rpc.Client) error {
-		res, err := repair.Cluster(r.ctx, stores, o)
-		out.MetDamage = o.Rehearsal.MetDamage
-		if res != nil && res.DoneBefore { // the driver then makes no plan
-			out.Plan = &plan.Plan{Final: true}
-		}
-		return err
-	})
+func (r *planner) Examine(args recommend.RecoverArgs) (found repair.Found) {
+	r.close()
+	r.args, r.clients = args, r.AtAll(r.TryReach(args.Dirs))
+	r.examined, found = repair.Examine(r.ctx, r.clients,
+		r.recoverOptions(new(choice.DryRun), args.FailedStores, choice.RecoverFlags{}))
+	return found
+}
+
+func (r *planner) Plan(failedStores []uint64, flags choice.RecoverFlags,
+	onlyPlan bool) (out choice.DryRun) {
+	o := r.recoverOptions(&out, failedStores, flags)
+	o.Silent.OnlyPlan = onlyPlan
+	res, err := r.examined.Plan(r.ctx, o)
+	if res != nil && res.DoneBefore { // the driver then makes no plan
+		out.Plan = &plan.Plan{Final: true}
+	}
+	out.Err, out.MetDamage, out.Forecast = err, r.examined.HasMetDamage(), r.examined.Forecast()
 	return out
 }
 
-func (r rehearser) Survey(args recommend.RecoverArgs) *plan.Plan {
+// close closes the stores of the last Examine.
+func (r *planner) close() {
+	if r.examined != nil {
+		r.examined.Close()
+	}
+	closeLocal(r.clients)
+	r.examined, r.clients = nil, nil
+}
+
+// recoverOptions returns the options of one choice for the stores of r.args.
+func (r *planner) recoverOptions(out *choice.DryRun, failedStores []uint64,
+	flags choice.RecoverFlags) repair.ClusterOptions {
+	o := r.newOptions(agent.CommandRecover, out, flags.Forced())
+	o.Quick, o.RaftLost, o.PD = r.args.Quick, r.args.RaftLost, r.reportPD(r.args)
+	o.StoreID, o.ClusterID, o.Plan.FailedStores = r.args.StoreID, r.args.ClusterID, failedStores
+	o.Plan.Consistent, o.Plan.ToTS = flags.Kind == choice.Consistent, flags.T
+	o.Silent.HasReadOldData = !r.run.Quick && !r.run.HasRunningStore()
+	return o
+}
+
+func (r *planner) Survey(args recommend.RecoverArgs) *plan.Plan {
+	r.close()
 	o := r.newOptions(agent.CommandRecover, new(choice.DryRun), nil).Plan
 	o.FailedStores, o.Running, o.MayOutline = args.FailedStores, r.run.HasRunningStore(), true
 	reports, closeStores := r.OpenReports(r.ctx, args.Dirs)
@@ -60,14 +87,14 @@ func (r rehearser) Survey(args recommend.RecoverArgs) *plan.Plan {
 	return p
 }
 
-func (r rehearser) reportPD(args recommend.RecoverArgs) []*report.PDReport {
+func (r *planner) reportPD(args recommend.RecoverArgs) []*report.PDReport {
 	if args.PD == nil {
 		return nil
 	}
 	return []*report.PDReport{collect.FromPD(args.PD, r.Version)}
 }
 
-func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.DryRun) {
+func (r *planner) Mend(how plan.Mend, raftLost bool) (out choice.DryRun) {
 	o := r.newOptions(agent.CommandMend, &out, nil)
 	o.RaftLost, o.Others = raftLost, r.Nodes.Cluster.OtherStores()
 	if r.run.Stores[0].StoreID == 0 {
@@ -83,7 +110,7 @@ func (r rehearser) Mend(how plan.Mend, raftLost bool) (out choice.DryRun) {
 	return out
 }
 
-func (r rehearser) Tombstone(regions []uint64) (out choice.DryRun) {
+func (r *planner) Tombstone(regions []uint64) (out choice.DryRun) {
 	o := regionedit.Options{Command: regionedit.Tombstone, Args: regionedit.Args{Regions: regions},
 		DryRun: true, Now: r.Now(), Version: r.Version, Others: r.Nodes.Cluster.OtherStores(),
 		Preview: func(res *agent.Result) {
@@ -97,48 +124,46 @@ func (r rehearser) Tombstone(regions []uint64) (out choice.DryRun) {
 	return out
 }
 
-func (r rehearser) FindStoppedOthers() []string {
+func (r *planner) FindStoppedOthers() []string {
 	return r.Nodes.Cluster.FindStoppedOthers(r.ctx).IDs()
 }
 
-// Rehearse lets dryRun read some stores, which may be running, and gives it its time limit.
-func (a *App) Rehearse(dirs []string, dryRun func([]rpc.Client, *repair.DryRun) error) error {
+// DryRunOn lets dryRun read some stores, which may be running, and gives it its time limit.
+func (a *App) DryRunOn(dirs []string, dryRun func([]rpc.Client, *repair.Silent) error) error {
 	stores := a.AtAll(a.TryReach(dirs))
 	defer closeLocal(stores)
-	return dryRun(stores, &repair.DryRun{Patience: a.patience()})
+	return dryRun(stores, &repair.Silent{Patience: a.patience()})
 }
 
 // tryOn makes a dry run on some stores.
-func (r rehearser) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
+func (r *planner) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
 	stores := r.AtAll(r.TryReach(dirs))
 	defer closeLocal(stores)
-	return datadir.RetryBetweenCrashes(r.ctx, r.run.options.MayRun,
-		func() error { return dryRun(stores) })
+	return dryRun(stores)
 }
 
-// newOptions returns the options of a rehearsal that writes its preview into out. forced are the
+// newOptions returns the options of a dry run that writes its preview into out. forced are the
 // problems that the command accepts.
-func (r rehearser) newOptions(command string, out *choice.DryRun,
+func (r *planner) newOptions(command string, out *choice.DryRun,
 	forced []string) repair.ClusterOptions {
-	planner := plan.Options{PlanID: command + "-rehearsal", Tool: r.Version,
+	o := plan.Options{PlanID: command + "-dry-run", Tool: r.Version,
 		Made:      r.run.compareOptions.Now.UTC().Format(time.RFC3339),
 		SafePoint: r.run.options.SafePoint, Forced: forced}
-	// The real command will stop PD and read its files, but the rehearsal cannot. So it accepts an
+	// The real command will stop PD and read its files, but the dry run cannot. So it accepts an
 	// unknown GC safe point, and takes the stores of TiFlash from PD's answer over the network.
 	if live := r.Nodes.Live; live != nil && live.PDRuns {
-		planner.Forced = append(forced, new(problem.UnknownSafePoint).Name())
+		o.Forced = append(forced, new(problem.UnknownSafePoint).Name())
 		if live.PD != nil {
-			planner.TiFlashStores = pdstate.TiFlashIDs(live.PD.Stores)
+			o.TiFlashStores = pdstate.TiFlashIDs(live.PD.Stores)
 		}
 	}
-	return repair.ClusterOptions{Command: command, DryRun: true, Plan: planner,
-		Rehearsal: &repair.DryRun{Patience: r.patience()},
+	return repair.ClusterOptions{Command: command, DryRun: true, Plan: o,
+		Silent: &repair.Silent{Patience: r.patience()},
 		Now:       r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
 		Version: r.Version, DeletedRows: deletedrows.Options{FS: r.FS, Dirs: r.OutputDirs},
-		Foresee: func(f repair.Forecast) { out.Forecast = f },
 		Show: func(s *repair.Overview) {
 			out.Plan = s.Plan
-			setRefusals(out, render.Problems(s), planner.Forced)
+			setRefusals(out, render.Problems(s), o.Forced)
 		}}
 }
 
@@ -150,9 +175,8 @@ func setRefusals(out *choice.DryRun, all []problem.Record, forced []string) {
 	}
 	out.Refusals = run.Blocking(all)
 	out.Announced = render.FirstOfEachName(out.Refusals)
-	out.MissingStores = render.MissingStores(out.Refusals)
 }
 
-// patience is how long one step of check may read data before a command is suggested. A rehearsal
+// patience is how long one step of check may read data before a command is suggested. A dry run
 // ends with repair.ErrTooLong before a step that would take longer.
 func (a *App) patience() time.Duration { return cmp.Or(a.Patience, time.Minute) }

@@ -24,9 +24,9 @@ import (
 // logs can seem damaged. That must not keep the operator from a repair. So a refusal counts only if
 // it is of a kind that neither these moments nor the stop can change.
 
-// Rehearse adds the refusals of a dry run of recover or reset to out. o are the options of the
-// repair, with a Rehearsal for its Patience. The error is one with which the repair would end.
-func (r Running) Rehearse(ctx context.Context, stores []rpc.Client, o ClusterOptions,
+// DryRun adds the refusals of a dry run of recover or reset to out. o are the options of the
+// repair, with Silent for its Patience. The error is one with which the repair would end.
+func (r Running) DryRun(ctx context.Context, stores []rpc.Client, o ClusterOptions,
 	out *Outlook) error {
 	reading, retries := readingForNewPlan(&o)
 	refusesDamage := reading == agent.ReadStrict && !retries
@@ -77,8 +77,8 @@ func whileRunning(o ClusterOptions) ClusterOptions {
 // previewRunning makes the plan, and the previews of its rewind. It skips the guard, which needs
 // replicas of one moment. Only the previews have a time limit: GC may pass T meanwhile.
 func (d *driver) previewRunning(ctx context.Context) error {
-	limited := d.options.Rehearsal
-	d.options.Rehearsal = &DryRun{Patience: math.MaxInt64, OnlyPlan: true}
+	limited := d.options.Silent
+	d.options.Silent = &Silent{Patience: math.MaxInt64, OnlyPlan: true}
 	ctx, run := rpc.WithSay(ctx, d.options.Step), new(Options)
 	if _, err := d.planAll(ctx, run); err != nil || d.result.DoneBefore {
 		return err
@@ -87,8 +87,8 @@ func (d *driver) previewRunning(ctx context.Context) error {
 	if d.plan.ToTS == 0 || !d.plan.Final || slices.ContainsFunc(d.plan.Blocking(), isFatal) {
 		return nil
 	}
-	d.options.Rehearsal = limited
-	if err := d.limitRehearsal(d.bytesToPlan); err != nil {
+	d.options.Silent = limited
+	if err := d.limitReading(); err != nil {
 		return err
 	}
 	run.Force = acceptedProblems(d.plan.Forced, nil)
@@ -130,9 +130,9 @@ func (d *driver) findFullDisk(ctx context.Context) error {
 	return nil
 }
 
-// RehearseApply fails if a store that may be running does not match the plan o.Given. No stop can
+// PrecheckApply fails if a store that may be running does not match the plan o.Given. No stop can
 // make it match again.
-func RehearseApply(ctx context.Context, store rpc.Client, o ClusterOptions) error {
+func PrecheckApply(ctx context.Context, store rpc.Client, o ClusterOptions) error {
 	if o.Given.Heals() { // it describes the stores as they are after a search for damage
 		return nil
 	}

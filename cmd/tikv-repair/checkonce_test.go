@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-// The rehearsal does not read the old rows again, unless the damage is among them.
+// The dry run of check does not read the old rows again, unless the damage is among them.
 func TestCheckReadsOnce(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()

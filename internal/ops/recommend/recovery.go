@@ -1,0 +1,120 @@
+package recommend
+
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
+)
+
+// This file finds the recover that check suggests. The code of recover examines the usable stores
+// once, and then plans each choice on them, as far as the preview. Package choice decides for or
+// against a rewind.
+
+// recovery is a command line of recover for the usable stores, and its dry run.
+type recovery struct {
+	raftLost bool // --raft-lost
+	// dirWithoutID is a store that cannot tell its id, and possibleIdentities are the stores that
+	// it can be. guessIdentity sets both.
+	dirWithoutID       string
+	possibleIdentities []MissingStore
+	// storeID and clusterID are the flags of these names; 0: the command lacks them.
+	storeID, clusterID uint64
+	// seemsIntact: neither check nor a dry run has met a sign of damage.
+	seemsIntact bool
+	// planWithoutRewind is the plan of the choice without a rewind; nil if there is none.
+	planWithoutRewind *plan.Plan
+	// survey takes its place if weighBySurvey has succeeded.
+	survey *plan.Plan
+	// Choice is the advised one. others are shown before it.
+	choice.Choice
+	others []choice.Choice
+}
+
+// newRecovery returns a command line with the flags that the checks of the stores call for.
+func (c *recommender) newRecovery() *recovery {
+	return &recovery{seemsIntact: !c.hintsAtDamage(),
+		raftLost: slices.ContainsFunc(c.usable, lacksRaftDir)}
+}
+
+func lacksRaftDir(s *check.CheckResult) bool {
+	return slices.ContainsFunc(s.Problems, isRaftMissing)
+}
+
+// findRecoverCommand returns the recover to suggest, and the other choices. On the way, it may move
+// directories from c.usable to c.unusable, and change c.missing.
+func (c *recommender) findRecoverCommand() *recovery {
+	r := c.newRecovery()
+	quick := r.seemsIntact || c.Quick && !c.StoppedEarly
+	// A cluster without damage mostly needs nothing, or a rewind. The plan is enough to tell which.
+	// One without a quorum needs a repair, so a dry run that ends at the plan would be repeated.
+	facts := choice.Facts{OnlyPlanned: quick && !c.noQuorum,
+		Repaired: c.LastRepair.Phase == undo.InService || c.awaitsResume()}
+	for {
+		c.correctMissing(c.planner.Examine(c.recoverArgs(r, quick)))
+		r.DryRun = c.planChoice(r, choice.RecoverFlags{Kind: choice.KeepAll}, facts.OnlyPlanned)
+		if !r.Fails() || !c.workAround(r, r.Err) {
+			break
+		}
+	}
+	facts.Plain, r.planWithoutRewind = r.DryRun, r.Plan
+	r.choose(choice.Decide(facts, func(flags choice.RecoverFlags) choice.DryRun {
+		const onlyPlan = false
+		return c.planChoice(r, flags, onlyPlan)
+	}))
+	return r
+}
+
+// weighBySurvey chooses for or against a rewind, if no dry run has got as far as a plan. That
+// reads the raft logs, so it waits until recover is known to be the next step.
+func (c *recommender) weighBySurvey() {
+	r := c.recovery
+	if r.planWithoutRewind != nil || !r.IsOutcomeUnknown() {
+		return
+	}
+	const quick = true
+	r.survey = c.planner.Survey(c.recoverArgs(r, quick))
+	c.countCheckpoints(r.survey)
+	mayBeUnsynced := c.HasRunningStore() && !c.noQuorum
+	r.choose(choice.DecideBySurvey(r.DryRun, r.survey, mayBeUnsynced))
+}
+
+// choose sets the advised choice, which is the last of all, and the others.
+func (r *recovery) choose(all []choice.Choice) {
+	r.others, r.Choice = all[:len(all)-1], all[len(all)-1]
+}
+
+// choices returns all choices, the advised one last.
+func (r *recovery) choices() []choice.Choice {
+	return append(slices.Clip(r.others), r.Choice)
+}
+
+func (r *recovery) rewinds() bool { return r.Kind != choice.KeepAll }
+
+// planChoice makes the dry run of one choice on the examined stores.
+func (c *recommender) planChoice(r *recovery, flags choice.RecoverFlags,
+	onlyPlan bool) choice.DryRun {
+	out := c.planner.Plan(c.listMissingIDs(), flags, onlyPlan)
+	c.countCheckpoints(out.Plan)
+	r.seemsIntact = r.seemsIntact && !out.MetDamage
+	return out
+}
+
+// countCheckpoints extends the period in which commits may be missing to the last checkpoint in a
+// running PD. The planner gets only the files of a stopped one. p may be nil.
+func (c *recommender) countCheckpoints(p *plan.Plan) {
+	if p == nil || p.Verdict() == nil || !c.Nodes.Live.hasRunningPD() {
+		return
+	}
+	o, checkpoint := p.Verdict().Outage, c.pdSummary.LastCheckpoint()
+	if o != nil && o.WorkedUntil != 0 && o.WorkedUntil < checkpoint {
+		o.WorkedUntil, o.WorkedUntilTime = checkpoint, checkpoint.RFC3339()
+	}
+}
+
+func (c *recommender) recoverArgs(r *recovery, quick bool) RecoverArgs {
+	return RecoverArgs{Dirs: c.usableDirs(), PD: c.pdEvidence, FailedStores: c.listMissingIDs(),
+		Quick: quick, RaftLost: r.raftLost, StoreID: r.storeID, ClusterID: r.clusterID}
+}
