@@ -13,7 +13,8 @@
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
 // For recover --quick, see runner.quick. For costs that must grow like the work, see costCases. For
 // a lost site at a real size, see runner.site. For reset with its default flags, see
-// runner.release. For entire outages, from check to the start by resume, see runner.pasted.
+// runner.release. For entire outages, from check to the start by resume, see runner.pasted. For
+// the cost of very many regions on a host, see runner.regions.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
@@ -25,7 +26,8 @@
 //	             and site)
 //	BENCH_SITE   the sizes of site, in percent of 10 GB a store (default 20,100)
 //	BENCH_OLD    the sizes of pasted, in MB of old rows in a store (default 2000,20000)
-//	BENCH_OUTAGE the outages of pasted, comma separated (default lost2,lost3,restore,rewind)
+//	BENCH_OUTAGE the outages of pasted, comma separated (default lost2,lost3,restore,rewind);
+//	             or those of regions (default fleet-6,fleet-51,many-100000)
 //
 // Of many-files only inspect is measured, of tables only dump --format sql: against mariadb-dump
 // of the same rows. rounds-x10 shows how reset and recover use the cores.
@@ -139,7 +141,7 @@ func bench() error {
 	var failed error
 	// quick comes last: it runs in this process, whose peak of memory all later children report.
 	for _, s := range append(slices.Clone(shapes), release, tables, cluster, tenfold,
-		grown, largeCluster, linked, large, costs, busy, site, pasted, quick) {
+		grown, largeCluster, linked, large, costs, busy, site, regionsShape, pasted, quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -166,6 +168,8 @@ func bench() error {
 			run = b.busy
 		case site.name:
 			run = b.site
+		case regionsShape.name:
+			run = b.regions
 		case pasted.name:
 			run = b.pasted
 		}
@@ -401,6 +405,9 @@ func writeOutage(name string, size int, dir string) error {
 	}
 	if name == pasted.name {
 		return writePasted(load, size, dir)
+	}
+	if name == fleetCase {
+		return writeFleet(load, size, dir)
 	}
 	if name == busy.name {
 		return busyStore(size).write(load, dir)
