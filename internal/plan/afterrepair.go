@@ -107,9 +107,10 @@ func AfterRepair(p *Plan, in report.Input) *restart.AfterRepair {
 		stays[s.StoreID] = true
 	}
 	// Count the regions that have a single voter, and learners for PD to promote.
-	after := map[uint64]raftstate.Region{}
-	for _, r := range p.Regions {
-		after[r.ID] = r.New
+	after := make(map[uint64]*raftstate.Region, len(p.Regions))
+	for i := range p.Regions {
+		r := &p.Regions[i]
+		after[r.ID] = &r.New
 		voters, learners := 0, 0
 		for _, q := range r.New.Peers {
 			switch {
@@ -126,8 +127,10 @@ func AfterRepair(p *Plan, in report.Input) *restart.AfterRepair {
 	// PD must remove the destroyed peers that their regions still list.
 	for _, s := range p.Stores {
 		for _, x := range s.Actions {
-			if _, listed := after[x.RegionID].PeerOn(s.StoreID); listed &&
-				x.Kind == ActionTombstone {
+			if x.Kind != ActionTombstone || after[x.RegionID] == nil {
+				continue
+			}
+			if _, listed := after[x.RegionID].PeerOn(s.StoreID); listed {
 				a.RemovePeers = append(a.RemovePeers,
 					restart.DestroyedPeer{Region: x.RegionID, Store: s.StoreID})
 			}

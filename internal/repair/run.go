@@ -245,6 +245,7 @@ func (m *Participant) sendPlan(ctx context.Context) error {
 		return nil
 	}
 	packed, err := m.packPlan()
+	m.packPlan = nil // frees the bytes when the last store has them
 	if err != nil {
 		return err
 	}

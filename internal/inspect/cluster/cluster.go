@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -41,8 +42,9 @@ type Cluster struct {
 	// unconfirmed are the flaws of Options.Unconfirmed.
 	unconfirmed []Flaw
 	unread      []Span // of the Options
-	// rankReplicas sets regions, ranges and layers. regions has all replicas by region id.
-	regions map[uint64][]storeReplica
+	// rankReplicas sets regions, ranges and layers. regions returns all replicas by region id. Few
+	// callers need that map, so the first one makes it.
+	regions func() map[uint64][]storeReplica
 	// ranges divides the key space, in key order, and has the replicas of each range.
 	ranges []rankedRange
 	// layers[0] gives each key to its best replica, layers[1] to the second best, and so on.
@@ -297,7 +299,7 @@ func (c *Cluster) rankReplicas() {
 	}
 	// List the replicas of each range, the best first, and at most one of each store.
 	depth, spans := 1, report.RankSpans(ranks)
-	c.regions, c.ranges = regions, make([]rankedRange, 0, len(spans))
+	c.regions, c.ranges = sync.OnceValue(c.byRegion), make([]rankedRange, 0, len(spans))
 	for _, s := range spans {
 		r := rankedRange{Span: scan.SpanOf(s.Start, s.End)}
 		usable := 0

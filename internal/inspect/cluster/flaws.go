@@ -136,7 +136,7 @@ func (c *Cluster) knownFlaw(r rankedRange) (Flaw, bool) {
 	best := r.replicas[0]
 	f := Flaw{Kind: Gaps, Store: best.on.StoreID}
 	// index is the last log entry that any replica of the region proves; other is that replica.
-	other, index := furthestReplica(best, c.regions[best.Region.ID])
+	other, index := furthestReplica(best, c.regions()[best.Region.ID])
 	switch {
 	case best.Region.ID == 0:
 		// The id 0 marks rows that were found without a region record.

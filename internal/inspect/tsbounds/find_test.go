@@ -494,12 +494,12 @@ func TestNewestLogged(t *testing.T) {
 	}
 	for _, r := range s.LiveRegions() {
 		d := v.indexes[r.ID]
-		if d.Applied <= d.Truncated.Index {
+		if d.Applied <= d.Truncated {
 			continue
 		}
-		newest, whole, err := newestLogged(s, LogRange{r.ID, d.Truncated.Index, d.Applied})
+		newest, whole, err := newestLogged(s, LogRange{r.ID, d.Truncated, d.Applied})
 		want := mvcc.TS(0)
-		e2 := s.Raft.Entries(r.ID, d.Truncated.Index+1, d.Applied+1, func(e raftstate.Entry) error {
+		e2 := s.Raft.Entries(r.ID, d.Truncated+1, d.Applied+1, func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
 			for _, q := range cmd.Requests {
 				if _, ts, ok := mvcc.SplitKey(append([]byte{'z'}, q.Key...)); ok &&
@@ -514,7 +514,7 @@ func TestNewestLogged(t *testing.T) {
 		}
 		if _, whole, err := newestLogged(s, LogRange{r.ID, 0, d.Applied}); err != nil || whole {
 			t.Errorf("region %d: the log begins at %d, and all before is said to be there (%v)",
-				r.ID, d.Truncated.Index, err)
+				r.ID, d.Truncated, err)
 		}
 	}
 }

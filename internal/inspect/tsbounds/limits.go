@@ -211,6 +211,9 @@ func (l *Limits) findDifferences(stores []Store) error {
 		store  *Store
 		region *RegionLimits
 	}
+	if len(stores) < 2 {
+		return nil
+	}
 	byID := map[uint64][]replica{}
 	for i := range stores {
 		for j := range stores[i].Regions {

@@ -80,7 +80,7 @@ func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err erro
 	d := v.indexes[region]
 	undecodable := 0
 	var unapplied raftstate.Facts
-	err = v.store.Raft.Entries(region, d.Truncated.Index+1, d.Last+1,
+	err = v.store.Raft.Entries(region, d.Truncated+1, d.Last+1,
 		func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
 			if err != nil {

@@ -98,14 +98,16 @@ func (o *oldestLocks) add(l scan.LockAt) error {
 type surveyor struct {
 	store  *scan.Store
 	finder scan.RegionFinder // for the regions in indexes
-	// indexes has the truncated, applied and last index of each replica, by region id.
-	indexes map[uint64]raftstate.Derived
+	// indexes has those of each replica, by region id.
+	indexes map[uint64]logIndexes
 	// prewrites is filled by readLog.
 	prewrites loggedPrewrites
 }
 
+type logIndexes struct{ Truncated, Applied, Last uint64 }
+
 func newSurveyor(s *scan.Store) (*surveyor, error) {
-	v := &surveyor{store: s, indexes: map[uint64]raftstate.Derived{}}
+	v := &surveyor{store: s, indexes: map[uint64]logIndexes{}}
 	for _, r := range s.Regions {
 		own, here := r.State.Region.PeerOn(s.Ident.StoreID)
 		serving := r.State.State == raftstate.Normal || r.State.State == raftstate.Merging
@@ -116,7 +118,8 @@ func newSurveyor(s *scan.Store) (*surveyor, error) {
 		if err != nil && !errs.Unreadable(err) { // with a damaged one, the replica has no log
 			return nil, err
 		}
-		v.indexes[r.ID] = raftstate.Derive(raft, r.Apply)
+		d := raftstate.Derive(raft, r.Apply)
+		v.indexes[r.ID] = logIndexes{d.Truncated.Index, d.Applied, d.Last}
 	}
 	v.finder = s.FinderOfSome(func(r scan.Region) bool {
 		_, surveyed := v.indexes[r.ID]

@@ -125,7 +125,9 @@ func (c *checker) checkAdmitsLostEntries() {
 	kept := c.keptVoters()
 	admitted := map[uint64][]plan.LostEntries{} // by region id
 	for i := range c.p.Regions {
-		admitted[c.p.Regions[i].ID] = c.p.Regions[i].Loss.Entries
+		if r := &c.p.Regions[i]; len(r.Loss.Entries) > 0 {
+			admitted[r.ID] = r.Loss.Entries
+		}
 	}
 	for region := range c.in.Regions() {
 		voter := kept[region.ID]

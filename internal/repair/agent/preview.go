@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"time"
@@ -162,12 +163,20 @@ func keepsAllRecords(effect *rewrite.Effect) bool {
 // do not count.
 func servedSpans(p *plan.Plan, s *scan.Store) []keyrange.Span {
 	var spans []keyrange.Span
+	add := func(start, end []byte) { // joins neighbours at once, to save memory
+		last := len(spans) - 1
+		if last >= 0 && len(start) > 0 && bytes.Equal(spans[last].End, start) {
+			spans[last].End = end
+		} else {
+			spans = append(spans, keyrange.Span{Start: start, End: end})
+		}
+	}
 	thisStore, rewritten := s.Ident.StoreID, map[uint64]bool{}
 	for i := range p.Regions {
 		r := &p.Regions[i]
 		rewritten[r.ID] = r.Decision != plan.DecisionHealthy
 		if r.WinnerStore == thisStore {
-			spans = append(spans, keyrange.Span{Start: r.Range.Start, End: r.Range.End})
+			add(r.Range.Start, r.Range.End)
 		}
 	}
 	// Now the healthy regions. hasLowerID has the stores of the plan with a lower id than this one.
@@ -180,7 +189,7 @@ func servedSpans(p *plan.Plan, s *scan.Store) []keyrange.Span {
 		d := r.State.Region
 		own, _ := d.PeerOn(thisStore)
 		if !rewritten[r.ID] && !own.IsWitness && !slices.ContainsFunc(d.Peers, takesPrecedence) {
-			spans = append(spans, keyrange.Span{Start: d.StartKey, End: d.EndKey})
+			add(d.StartKey, d.EndKey)
 		}
 	}
 	return keyrange.Union(spans)

@@ -89,10 +89,9 @@ func (w *writer) write() error {
 		return err
 	}
 	for r := range w.Store.RegionFinder().Regions() {
-		w.Live = append(w.Live,
+		w.Live = keyrange.Append(w.Live,
 			keyrange.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey})
 	}
-	w.Live = keyrange.Union(w.Live)
 	steps := []func(*output) error{w.copyLocks, w.copySchemas, w.copyVersions}
 	if w.IsPartial {
 		steps = []func(*output) error{w.copyLocks, w.copySchemas, w.copyEntries, w.copyLongValues}

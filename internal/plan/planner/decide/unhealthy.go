@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"unique"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -110,7 +111,8 @@ func descriptorInForce(g *RegionReplicas, applied *raftstate.Region) *raftstate.
 
 // whyTooFewVoters returns a reason if the live voters are no majority of desc.
 func (ch *clusterHealth) whyTooFewVoters(g *RegionReplicas, desc *raftstate.Region) string {
-	return replicastate.Lacks(desc, func(q raftstate.Peer) bool { return ch.countsForQuorum(g, q) })
+	why := replicastate.Lacks(desc, func(q raftstate.Peer) bool { return ch.countsForQuorum(g, q) })
+	return unique.Make(why).Value() // after a lost site, all regions share a few reasons
 }
 
 // whySplitChildFails returns a reason if an unapplied split creates a region that could not serve.

@@ -106,7 +106,7 @@ func (la *Analysis) Describe(p *plan.Plan) {
 		return
 	}
 	p.Consistency, p.OpenJobs, p.JobsTakenBack = la.verdict, la.jobs.open, la.jobs.takenBack
-	p.Losses, p.Recoverable, p.Garbage = la.stateLosses(la.doubts), la.recoverable, la.garbage
+	p.Losses, p.Recoverable, p.Garbage = la.stateLosses(), la.recoverable, la.garbage
 	if la.Rewinds() {
 		la.describeRewind(p)
 	} else if p.Summary.LossCertain+p.Summary.LossMaybe > 0 {

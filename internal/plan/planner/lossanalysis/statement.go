@@ -25,7 +25,9 @@ import (
 
 // stateLosses appends the doubts and the tears to la.notes.losses, and returns the statement of all
 // losses. It returns nil if the plan rewinds one store without its cluster (Alone).
-func (la *Analysis) stateLosses(doubts []*doubt) *plan.Losses {
+func (la *Analysis) stateLosses() *plan.Losses {
+	doubts := la.doubts
+	la.doubts = nil // there can be one for each region, and the statement needs their memory
 	if la.Alone() {
 		return nil
 	}
