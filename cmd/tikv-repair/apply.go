@@ -66,7 +66,7 @@ func (a *app) applyCmd() *cobra.Command {
 
 // apply carries out the part of one store.
 func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
-	p, forced, err := a.readGivenPlan(o)
+	p, forced, err := a.readGivenOutline(o)
 	if err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 		for _, r := range s.Stores {
 			if !r.DoneBefore { // a part that an earlier run has applied needs no preview
 				shown = r.Problems
-				a.ShowDoc(screen.Apply(p, r))
+				a.ShowDoc(screen.Apply(s.Plan, r))
 			}
 		}
 	}
@@ -114,9 +114,17 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	})
 }
 
-// readGivenPlan returns the plan of apply, and the problem names in --force. It makes sure that the
-// result can be written.
+// readGivenPlan is readGivenOutline for the entire plan.
 func (a *app) readGivenPlan(o *applyOptions) (p *plan.Plan, forced []string, err error) {
+	if p, forced, err = a.readGivenOutline(o); err == nil {
+		p, err = p.WithPart(plan.AllStores)
+	}
+	return p, forced, err
+}
+
+// readGivenOutline returns the outline of the plan of apply, and the problem names in --force. It
+// makes sure that the result can be written.
+func (a *app) readGivenOutline(o *applyOptions) (p *plan.Plan, forced []string, err error) {
 	if p, err = a.readPlanFile(o.plan); err != nil {
 		return nil, nil, err
 	}
@@ -129,12 +137,12 @@ func (a *app) readGivenPlan(o *applyOptions) (p *plan.Plan, forced []string, err
 	return p, slices.Collect(maps.Keys(force)), err
 }
 
-// readPlanFile reads --plan.
+// readPlanFile reads the outline of --plan.
 func (a *app) readPlanFile(path string) (*plan.Plan, error) {
 	if path == "" {
 		return nil, term.Usagef("missing flag: --plan FILE, the file that plan has written")
 	}
-	return agent.ReadPlan(a.FS, path)
+	return agent.ReadOutlineWithRows(a.FS, path)
 }
 
 func (a *app) releaseCmd() *cobra.Command {
@@ -166,7 +174,8 @@ func (a *app) release(ctx context.Context, paths []string, planFile string, yes 
 	request := datadir.ReleaseArgs{Plan: agent.PlanFile{Plan: p}}
 	var dirs []term.Store
 	var names []string
-	results, err := datadir.AskResults.All(ctx, a.AtAll(stores), request.Plan, nil)
+	results, err := datadir.AskResults.All(ctx, a.AtAll(stores),
+		agent.PlanFile{Plan: p.Header()}, nil)
 	if err != nil {
 		return err
 	}

@@ -196,7 +196,7 @@ func (a *app) newCollectArgs(o *collectOptions,
 		}
 	}
 	if o.answer != "" {
-		p, err := agent.ReadPlan(a.FS, o.answer)
+		p, err := agent.ReadOutlineWithRows(a.FS, o.answer)
 		if err != nil {
 			return c, err
 		}

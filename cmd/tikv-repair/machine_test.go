@@ -111,7 +111,7 @@ func TestRepairsKeepOwnerAndModes(t *testing.T) {
 				want, uid, gid := fs.FileMode(0o640), 1234, 1235
 				if st.IsDir() {
 					want = 0o750
-				} else if n := strings.TrimSuffix(st.Name(), ".short"); n == "plan.json" ||
+				} else if n := st.Name(); n == "plan.json" ||
 					n == "result.json" || filepath.Base(filepath.Dir(path)) == "deleted-rows" {
 					want = 0o600 // they can hold values
 				} else if strings.HasPrefix(st.Name(), "deleted-rows-") {

@@ -7,6 +7,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
@@ -14,9 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
-// roundTrips runs a repair that rewinds n hosts, and counts the calls of the busiest host by
-// name. The cluster has more regions, with ten rows each, and has lost two stores.
-func roundTrips(t *testing.T, n, more int) map[string]int {
+// rewindHosts runs a repair that rewinds the survivors of n stores, /kv1, /kv2 and so on. Each is
+// on a host of its own. The cluster has more regions, with ten rows each.
+func rewindHosts(t *testing.T, n, more int, isLost func(store int) bool) (fsys.FS, []hosts.Call) {
 	const toTS = 470610466663301130
 	s := newTwoSides(t, "single-default")
 	fs := memfs.New(s.far)
@@ -27,14 +30,17 @@ func roundTrips(t *testing.T, n, more int) map[string]int {
 		t.Fatal(err)
 	}
 	var dirs []string
-	args := strings.Fields(fmt.Sprint("recover --failed-stores 1,2 --safe-point 1 -y --to-ts ", toTS))
-	for i := 1; i <= n+2; i++ {
+	survivors := 0
+	args := strings.Fields(fmt.Sprint("recover --safe-point 1 -y --to-ts ", toTS))
+	for i := 1; i <= n; i++ {
 		dirs = append(dirs, fmt.Sprint("/kv", i))
 		if _, err := vfs.Clone(s.far, s.far, "/data", dirs[i-1]); err != nil {
 			t.Fatal(err)
 		}
-		if i > 2 {
-			args = append(args, fmt.Sprintf("h%d:/kv%d", i, i))
+		if isLost(i) {
+			args = append(args, fmt.Sprint("--failed-stores=", i))
+		} else {
+			args, survivors = append(args, fmt.Sprintf("h%d:/kv%d", i, i)), survivors+1
 		}
 	}
 	if err := many.Spread(fs, dirs); err != nil {
@@ -43,10 +49,16 @@ func roundTrips(t *testing.T, n, more int) map[string]int {
 	var out strings.Builder
 	net := new(hosts.Net)
 	if status := newApp(s.env(net, &out, "yes")).Run(t.Context(), args); status != 0 ||
-		!strings.Contains(out.String(), fmt.Sprint("change ", n, " stores")) {
+		!strings.Contains(out.String(), fmt.Sprint("change ", survivors, " stores")) {
 		t.Fatalf("status %d\n%s", status, &out)
 	}
 	calls, _ := net.Wait()
+	return fs, calls
+}
+
+// roundTrips counts the calls of rewindHosts to the busiest host by name.
+func roundTrips(t *testing.T, n, more int) map[string]int {
+	_, calls := rewindHosts(t, n+2, more, func(store int) bool { return store <= 2 })
 	byHost, most := map[*transport.Session]map[string]int{}, map[string]int{}
 	for _, c := range calls {
 		if byHost[c.Session] == nil {
@@ -69,6 +81,30 @@ func TestRoundTripsDoNotGrowWithHosts(t *testing.T) {
 	for name, n := range large {
 		if n > small[name] {
 			t.Errorf("%d calls of %s to one of 50 hosts, %d to one of 3", n, name, small[name])
+		}
+	}
+}
+
+// A host gets its own part, and once the compressed plan of the cluster. It writes little more than
+// that, and could still continue the repair of all stores.
+func TestHostDoesNotPayForTheCluster(t *testing.T) {
+	fixtures.Long(t)
+	t.Parallel()
+	const survivors = 12
+	fs, calls := rewindHosts(t, 3*survivors, 600, func(store int) bool { return store%3 != 0 })
+	file := must(journal.List(fs, "/kv9"))[0].Backup() + "/plan.json"
+	p := must(agent.ReadPlan(fs, file))
+	if p.Busy() != survivors || len(p.Regions) < 600 || len(p.Store(3).Actions) < 30 {
+		t.Fatalf("the undo files have %d stores and %d regions", p.Busy(), len(p.Regions))
+	}
+	text, packed := int64(len(must(p.Encode()))), int64(len(must(p.Packed())))
+	t.Logf("the plan has %d bytes, and %d packed; %+v", text, packed, calls[0].Session.Traffic())
+	if written := must(fs.Stat(file)).Size(); written > text/5 {
+		t.Errorf("a host has written %d bytes for a plan of %d", written, text)
+	}
+	for _, c := range calls {
+		if sent := c.Session.Traffic().Sent; sent > 5*packed/2 {
+			t.Fatalf("a host has got %d bytes, and the compressed plan has %d", sent, packed)
 		}
 	}
 }

@@ -126,7 +126,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		if err != nil {
 			return nil, err
 		}
-		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), agent.PlanFile{Plan: p})
+		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), agent.PlanFile{Plan: p.Header()})
 	}
 	o.Gate = a.newGate(*listFlag(cmd, "force"))
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumeDoc(steps)) }

@@ -16,6 +16,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/jsonlines"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
 // A plan file of format 3 is the JSON of a Plan, in the lines of package jsonlines:
@@ -61,10 +62,25 @@ func DecodePlan(file []byte) (*Plan, error) { return decode(file, &lineReader{})
 
 // DecodeOutline is DecodePlan for a caller that needs no list that grows with the cluster. Each
 // store may have only its first action, which shows that it is not idle. Regions may have only
-// those that AfterRepair.RemovePeers names, and Txns may be empty. AllRegions reads the regions
-// again.
+// those that AfterRepair.RemovePeers names, and Txns may be empty. WithPart and AllRegions read
+// more.
 func DecodeOutline(file []byte) (*Plan, error) {
 	return decode(file, &lineReader{isOutline: true})
+}
+
+// AllStores makes WithPart return the entire plan. It is also the id of a store that has lost its
+// own.
+const AllStores = 0
+
+// WithPart returns an outline that also has all that Part has for a store; the entire plan, if
+// WithoutRows will need that. If p is no outline, it returns p.
+func (p *Plan) WithPart(store uint64) (*Plan, error) {
+	if !p.isOutline {
+		return p, nil
+	}
+	needsAll := store == AllStores || p.HasRows || slices.ContainsFunc(p.AllQuestions(),
+		report.AskRowsAfter.Is)
+	return decode(p.source, &lineReader{isOutline: !needsAll, partOf: store})
 }
 
 // AllRegions yields Regions, also those that an outline lacks.
@@ -111,6 +127,8 @@ var (
 // lineReader decodes the lines of a plan file.
 type lineReader struct {
 	isOutline bool
+	// partOf is the store whose part an outline gets; 0: none.
+	partOf uint64
 	// yield, if set, gets the regions instead of plan. It returns false to end the reading.
 	yield func(*RegionPlan, error) bool
 
@@ -119,8 +137,8 @@ type lineReader struct {
 	// or else to plan.
 	list  string
 	store *StorePlan
-	// removed has the regions of AfterRepair.RemovePeers.
-	removed map[uint64]bool
+	// keeps selects the regions of an outline; nil: it has none.
+	keeps func(*RegionPlan) bool
 	// decoder reads from pending.
 	decoder *json.Decoder
 	pending bytes.Buffer
@@ -138,9 +156,10 @@ func (r *lineReader) read(text io.Reader) error {
 	if !lines.Scan() || !bytes.HasSuffix(lines.Bytes(), []byte(",")) {
 		return errLines
 	}
-	if err := r.readHeader(lines.Bytes()); err != nil {
+	if err := r.decode(&r.plan, "", bytes.TrimSuffix(lines.Bytes(), []byte(",")), "}"); err != nil {
 		return err
 	}
+	r.plan.isOutline = r.isOutline
 	h.Write(bytes.Replace(lines.Bytes(), hashMember(r.plan.Hash), hashMember(""), 1))
 	for lines.Scan() {
 		h.Write(lines.Bytes())
@@ -166,15 +185,17 @@ func (r *lineReader) decode(into any, before string, text []byte, after string) 
 	return errLines
 }
 
-func (r *lineReader) readHeader(line []byte) error {
-	err := r.decode(&r.plan, "", line[:len(line)-len(",")], "}")
-	r.plan.isOutline, r.removed = r.isOutline, map[uint64]bool{}
-	if a := r.plan.AfterRepair; a != nil {
+// selectRegions sets keeps, when the header and the stores are read.
+func (r *lineReader) selectRegions() {
+	if part := r.plan.Store(r.partOf); part != nil {
+		r.keeps = part.concerns()
+	} else if a := r.plan.AfterRepair; a != nil && len(a.RemovePeers) > 0 {
+		removed := map[uint64]bool{}
 		for _, peer := range a.RemovePeers {
-			r.removed[peer.Region] = true
+			removed[peer.Region] = true
 		}
+		r.keeps = func(region *RegionPlan) bool { return removed[region.ID] }
 	}
-	return err
 }
 
 // readLine reads a line after the header, without its comma.
@@ -194,6 +215,9 @@ func (r *lineReader) readLine(line []byte) error {
 		}
 	case bytes.HasSuffix(line, []byte(`":[`)):
 		r.list = strings.Trim(string(line), `":[`)
+		if r.list == "regions" {
+			r.selectRegions()
+		}
 	case r.store != nil:
 		return r.decode(r.store, "{", line, "}")
 	default:
@@ -207,14 +231,14 @@ func (r *lineReader) readItem(line []byte) error {
 	case !bytes.HasPrefix(line, []byte("{")) || !bytes.HasSuffix(line, []byte("}")):
 		return errLines
 	case r.list == "actions" && r.store != nil:
-		if r.isOutline && len(r.store.Actions) > 0 {
+		if r.isOutline && len(r.store.Actions) > 0 && r.store.StoreID != r.partOf {
 			return nil
 		}
 		return appendItem(r, &r.store.Actions, line)
 	case r.list == "regions":
 		return r.readRegion(line)
 	case r.list == "transactions":
-		if r.isOutline {
+		if r.isOutline && r.partOf == 0 {
 			return nil
 		}
 		return appendItem(r, &p.Txns, line)
@@ -236,12 +260,12 @@ func (r *lineReader) readRegion(line []byte) error {
 		}
 		return errEnough
 	}
-	if r.isOutline && len(r.removed) == 0 {
+	if r.isOutline && r.keeps == nil {
 		return nil
 	}
 	all := &r.plan.Regions
 	err := appendItem(r, all, line)
-	if last := len(*all) - 1; r.isOutline && !r.removed[(*all)[last].ID] {
+	if last := len(*all) - 1; r.isOutline && !r.keeps(&(*all)[last]) {
 		*all = slices.Delete(*all, last, last+1)
 	}
 	return err

@@ -152,6 +152,32 @@ func TestOutline(t *testing.T) {
 	}
 }
 
+// An outline gets the same part as a host, and keeps the bytes of the entire plan.
+func TestOutlineWithPart(t *testing.T) {
+	p := sample(5)
+	for _, carriesRows := range []bool{false, true} {
+		if carriesRows {
+			p.Stores[2].Actions[4].Join = new(report.JoinRows)
+		}
+		p.Seal()
+		o, err := DecodeOutline(encode(t, p))
+		if err != nil || o.CarriesRows() != carriesRows {
+			t.Fatalf("%s, %v", jsonOf(o), err)
+		}
+		got, err := o.WithPart(2)
+		if err != nil || jsonOf(got.Part(2)) != jsonOf(p.Part(2)) ||
+			!bytes.Equal(encode(t, got), encode(t, p)) {
+			t.Errorf("%s, %v", jsonOf(got), err)
+		}
+		if isEntire := len(got.Regions) == 10; isEntire != carriesRows {
+			t.Errorf("%d regions; the plan carries rows: %v", len(got.Regions), carriesRows)
+		}
+		if all, err := o.WithPart(AllStores); err != nil || jsonOf(all) != jsonOf(p) {
+			t.Errorf("%s, %v", jsonOf(all), err)
+		}
+	}
+}
+
 // An excerpt stands for the entire plan, and does not grow with the other stores.
 func TestExcerpts(t *testing.T) {
 	p := sample(50)

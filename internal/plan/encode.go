@@ -17,7 +17,7 @@ import (
 
 // Seal computes Hash. Call it after each change of the plan.
 func (p *Plan) Seal() {
-	p.Format, p.source = PlanFormat, nil
+	p.Format, p.source, p.HasRows = PlanFormat, nil, p.actionsHaveRows()
 	p.Hash = p.computeHash()
 }
 

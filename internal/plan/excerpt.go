@@ -19,27 +19,32 @@ func (p *Plan) Part(store uint64) *Plan {
 		return out
 	}
 	out.Store(store).Actions = own.Actions
-	hasAction := map[uint64]bool{}
-	for i := range own.Actions {
-		hasAction[own.Actions[i].RegionID] = true
-	}
+	concerns := own.concerns()
 	for i := range p.Regions {
-		r := &p.Regions[i]
-		if hasAction[r.ID] || r.WinnerStore == store || slices.Contains(r.KeptStores, store) ||
-			slices.ContainsFunc(r.Survivors, func(s Survivor) bool { return s.StoreID == store }) {
-			out.Regions = append(out.Regions, *r)
+		if concerns(&p.Regions[i]) {
+			out.Regions = append(out.Regions, p.Regions[i])
 		}
 	}
 	return out
+}
+
+// concerns returns the test for the regions of a store's part.
+func (s *StorePlan) concerns() func(*RegionPlan) bool {
+	hasAction := map[uint64]bool{}
+	for i := range s.Actions {
+		hasAction[s.Actions[i].RegionID] = true
+	}
+	isOwn := func(x Survivor) bool { return x.StoreID == s.StoreID }
+	return func(r *RegionPlan) bool {
+		return hasAction[r.ID] || r.WinnerStore == s.StoreID ||
+			slices.Contains(r.KeptStores, s.StoreID) || slices.ContainsFunc(r.Survivors, isOwn)
+	}
 }
 
 // Header returns the excerpt that describes the repair to status, undo and later repairs. It has no
 // regions, and no rows.
 func (p *Plan) Header() *Plan {
 	out := p.excerpt()
-	if p.CarriesRows() {
-		out.RowsIn = out.ExcerptOf
-	}
 	if p.LossSummary == nil { // the plan of an older release: its summary is derived from these
 		out.Losses, out.Problems, out.Optional = p.Losses, p.Problems, p.Optional
 	}

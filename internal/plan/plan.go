@@ -103,6 +103,8 @@ type Plan struct {
 	// Outdated is why this version cannot change a store by a plan of an older format. It is "" if
 	// the plan can be applied.
 	Outdated string `json:"outdated,omitempty"`
+	// HasRows is set by Seal if an action carries rows or log entries between stores.
+	HasRows bool `json:"carries_rows,omitempty"`
 	// RowsIn is set only in a copy that lacks the rows, and ExcerptOf only in a Part or a Header.
 	// Each is the hash of the entire plan.
 	RowsIn    string `json:"rows_in_plan,omitempty"`

@@ -59,6 +59,7 @@ func (old *plan2) toPlan() *Plan {
 			}
 		}
 	}
+	old.HasRows = old.actionsHaveRows()
 	return &old.Plan
 }
 

@@ -33,8 +33,10 @@ func (p *Plan) WithoutRows() *Plan {
 }
 
 // CarriesRows tells whether the entire plan carries rows or log entries between stores.
-func (p *Plan) CarriesRows() bool {
-	return p.RowsIn != "" || slices.ContainsFunc(p.Stores,
+func (p *Plan) CarriesRows() bool { return p.RowsIn != "" || p.HasRows }
+
+func (p *Plan) actionsHaveRows() bool {
+	return slices.ContainsFunc(p.Stores,
 		func(s StorePlan) bool { return slices.ContainsFunc(s.Actions, Action.hasRows) })
 }
 

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -25,6 +26,17 @@ func (d *driver) prepareMembers(ctx context.Context, run *Options) error {
 	pdDirs, err := d.findMetas(ctx) // those with a region-meta, PD's cache of descriptors
 	if err != nil {
 		return err
+	}
+	if d.mode.onePart { // the plan may be an outline
+		store := d.stores[0].StoreID
+		if !d.plan.RowsCompared { // the guard will run, and looks at the actions of all stores
+			store = plan.AllStores
+		}
+		withPart, err := d.plan.WithPart(store)
+		if err != nil {
+			return err
+		}
+		d.plan, d.result.Plan = withPart, withPart
 	}
 	members, err := d.newMembers()
 	if err != nil {

@@ -82,21 +82,18 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 	return journal.Streamed(f.write), err
 }
 
-// decodePlan returns the plan of the cluster, perhaps without its rows: see withRows. decode is
-// plan.DecodePlan or plan.DecodeOutline.
-func (f *backupFile) decodePlan(decode decoder) (*plan.Plan, error) {
+// decodeOutline returns the outline of the cluster's plan, perhaps without its rows: see withRows.
+func (f *backupFile) decodeOutline() (*plan.Plan, error) {
 	header, err := plan.DecodePlan(f.Cluster)
 	if err != nil || header.ExcerptOf == "" { // an older release has the entire plan there
 		return header, err
 	}
-	p, err := decode(f.Packed)
+	p, err := plan.DecodeOutline(f.Packed)
 	if err == nil && p.Hash != header.Hash {
 		return nil, errors.New("the file has the header of one plan, and the lines of another")
 	}
 	return p, err
 }
-
-type decoder func(file []byte) (*plan.Plan, error)
 
 // errNoPlan means that a command has needed no plan, or that its release has stored none.
 var errNoPlan = errors.New("the repair has no plan")
@@ -120,7 +117,7 @@ func (f *backupFile) outlineIn(tx *journal.Tx) (*plan.Plan, error) {
 	if f.Cluster == nil {
 		return nil, errNoPlan
 	}
-	p, err := f.decodePlan(plan.DecodeOutline)
+	p, err := f.decodeOutline()
 	return p, asCorrupt(tx, err)
 }
 

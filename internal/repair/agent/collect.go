@@ -166,8 +166,12 @@ func (s *openedStore) answererAfterPlan(ctx context.Context, o CollectOptions,
 func applyPartToView(ctx context.Context, s *openedStore, o CollectOptions,
 	memory int64) (*rpc.Local, error) {
 	s.problems = collect.StoreProblems(s.Store)
-	change := newStoreChange(s, o.Plan, o.Threads, memory)
-	if change.storePlan = o.Plan.Store(s.Ident.StoreID); change.storePlan == nil {
+	p, err := o.Plan.WithPart(s.Ident.StoreID)
+	if err != nil {
+		return nil, err
+	}
+	change := newStoreChange(s, p, o.Threads, memory)
+	if change.storePlan = p.Store(s.Ident.StoreID); change.storePlan == nil {
 		return nil, change.mismatchError("the plan has no part for this store",
 			hint.Say("make the plan again"))
 	}

@@ -114,7 +114,7 @@ func (a *agent) storedPlan(_ context.Context, id string) (packed []byte, _ error
 	if err != nil {
 		return nil, err
 	}
-	if p, err = f.withRows(a.fs, tx.Backup(), p, plan.DecodeOutline); err != nil {
+	if p, err = f.withRows(a.fs, tx.Backup(), p); err != nil {
 		return nil, err
 	}
 	return p.Packed()

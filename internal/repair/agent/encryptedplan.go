@@ -43,10 +43,9 @@ func (sc *storeChange) protectRows(f *backupFile) error {
 	return nil
 }
 
-// withRows returns the plan with its rows, for a plan p that was decoded from f in the directory
+// withRows returns the outline of the plan with its rows. p was decoded from f, in the directory
 // dir. For an encrypted store, it needs the master key.
-func (f *backupFile) withRows(fs fsys.FS, dir string, p *plan.Plan, decode decoder) (*plan.Plan,
-	error) {
+func (f *backupFile) withRows(fs fsys.FS, dir string, p *plan.Plan) (*plan.Plan, error) {
 	if p.RowsIn == "" {
 		return p, nil
 	}
@@ -64,7 +63,7 @@ func (f *backupFile) withRows(fs fsys.FS, dir string, p *plan.Plan, decode decod
 		return nil, err
 	}
 	stream.XORKeyStream(e.Text, e.Text)
-	entire, err := decode(e.Text)
+	entire, err := plan.DecodeOutline(e.Text)
 	if err != nil || entire.Hash != p.RowsIn { // err could quote the plaintext
 		return nil, refuse(errors.New("the encrypted rows are damaged, or of another store"))
 	}

@@ -40,21 +40,30 @@ func (l *limitedWriter) Write(b []byte) (int, error) {
 // ReadPlan reads a plan file, or the plan.json that apply left in a store's backup. It refuses a
 // plan that was edited.
 func ReadPlan(fs fsys.FS, path string) (*plan.Plan, error) {
-	p, f, err := readPlan(fs, path, plan.DecodePlan)
+	p, err := ReadOutlineWithRows(fs, path)
 	if err != nil {
 		return nil, err
 	}
-	return f.withRows(fs, fs.PathDir(path), p, plan.DecodePlan)
+	return p.WithPart(plan.AllStores)
 }
 
-// ReadOutline is ReadPlan with plan.DecodeOutline. It needs no master key.
+// ReadOutlineWithRows is ReadPlan for the outline: see plan.DecodeOutline.
+func ReadOutlineWithRows(fs fsys.FS, path string) (*plan.Plan, error) {
+	p, f, err := readOutline(fs, path)
+	if err != nil {
+		return nil, err
+	}
+	return f.withRows(fs, fs.PathDir(path), p)
+}
+
+// ReadOutline needs no master key, so the parts of its outline may lack their rows.
 func ReadOutline(fs fsys.FS, path string) (*plan.Plan, error) {
-	p, _, err := readPlan(fs, path, plan.DecodeOutline)
+	p, _, err := readOutline(fs, path)
 	return p, err
 }
 
-// readPlan also returns the other content of a backup's plan.json, which is empty for a plan file.
-func readPlan(fs fsys.FS, path string, decode decoder) (p *plan.Plan, f *backupFile, _ error) {
+// readOutline also returns the other content of a backup's plan.json; a plan file has none.
+func readOutline(fs fsys.FS, path string) (p *plan.Plan, f *backupFile, _ error) {
 	st, err := fs.Stat(path)
 	if err != nil {
 		return nil, nil, errs.IO("open", path, err)
@@ -65,8 +74,8 @@ func readPlan(fs fsys.FS, path string, decode decoder) (p *plan.Plan, f *backupF
 		return nil, nil, err
 	}
 	if f = new(backupFile); json.Unmarshal(b, f) == nil && f.Cluster != nil {
-		p, err = f.decodePlan(decode)
-	} else if p, err = decode(b); err == nil && p.ExcerptOf != "" {
+		p, err = f.decodeOutline()
+	} else if p, err = plan.DecodeOutline(b); err == nil && p.ExcerptOf != "" {
 		err = errors.New("this is only the header of a plan")
 	}
 	if err != nil {

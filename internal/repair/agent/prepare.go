@@ -35,8 +35,11 @@ import (
 // the previews have amended the plan.
 var TakePlan = rpc.New("store/take-plan", (*agent).takePlan)
 
-func (a *agent) takePlan(_ context.Context, sent PlanFile) (rpc.Empty, error) {
-	a.plan = sent.needed()
+func (a *agent) takePlan(_ context.Context, sent PlanFile) (_ rpc.Empty, err error) {
+	// A store that has lost its id gets all parts, and finds its own in Prepare.
+	if a.plan, err = sent.WithPart(a.opened.Ident.StoreID); err != nil {
+		return rpc.Empty{}, err
+	}
 	if a.change != nil { // Prepare has run already
 		a.change.switchPlan(a.plan)
 	}

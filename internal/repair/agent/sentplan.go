@@ -9,19 +9,12 @@ import (
 )
 
 // PlanFile wraps a plan, or an excerpt, for a call. Its JSON has the packed plan file, so that the
-// receiver can check the hash.
+// receiver can check the hash. The receiver may get an outline, and must call WithPart for more.
 type PlanFile struct {
 	*plan.Plan
-	// For is the one store whose part the receiver needs; 0: it needs the entire Plan.
+	// For is the one store whose part another host gets; 0: it gets the entire Plan. A store of
+	// this machine shares Plan with the caller.
 	For uint64
-}
-
-// needed returns as much of the plan as the receiver needs.
-func (f PlanFile) needed() *plan.Plan {
-	if f.For == 0 {
-		return f.Plan
-	}
-	return f.Part(f.For)
 }
 
 // MarshalJSON implements json.Marshaler.
@@ -29,7 +22,10 @@ func (f PlanFile) MarshalJSON() ([]byte, error) {
 	if f.Plan == nil {
 		return []byte("null"), nil
 	}
-	packed, err := f.needed().Packed()
+	if f.For != 0 {
+		f.Plan = f.Part(f.For)
+	}
+	packed, err := f.Packed()
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +38,7 @@ func (f *PlanFile) UnmarshalJSON(b []byte) (err error) {
 	if err := json.Unmarshal(b, &packed); err != nil || packed == nil { // null: no plan
 		return err
 	}
-	f.Plan, err = plan.DecodePlan(packed)
+	f.Plan, err = plan.DecodeOutline(packed)
 	return err
 }
 

@@ -48,7 +48,10 @@ type ProofOptions struct {
 
 // Prove checks on an opened store that its part of a plan is done: TiKV starts every region, and
 // all records of every action are there. With a rewind, it checks all that Rewind checks.
-func Prove(ctx context.Context, s *scan.Store, o ProofOptions) (*Proof, error) {
+func Prove(ctx context.Context, s *scan.Store, o ProofOptions) (_ *Proof, err error) {
+	if o.Plan, err = o.Plan.WithPart(s.Ident.StoreID); err != nil {
+		return nil, err
+	}
 	part, err := commit.PartOf(s, o.Plan)
 	if err != nil {
 		return nil, err
@@ -91,41 +94,52 @@ func Hashes(ctx context.Context, s *scan.Store, p *plan.Plan,
 // Kept returns the ids of the regions that a rewind keeps on several stores, and must compare.
 func Kept(p *plan.Plan) map[uint64]bool {
 	out := map[uint64]bool{}
-	for _, r := range keptRegions(p) {
-		out[r.id] = true
+	for i := range p.Regions {
+		if r := &p.Regions[i]; isCompared(p, r) {
+			out[r.ID] = true
+		}
 	}
 	return out
 }
 
 // Compared returns the number of regions that Compare looks at.
-func Compared(p *plan.Plan) int { return len(keptRegions(p)) }
+func Compared(p *plan.Plan) int { return len(Kept(p)) }
 
 // Compare checks that the kept replicas of a region hold the same data on all stores. It returns
 // the differences, the number of regions that it compared, and the number of the others. These have
 // a replica that was not hashed, or raw pairs with a TTL about which the hashes leave a doubt.
 func Compare(p *plan.Plan, proofs []*Proof) (differ []Violation, compared, missing int) {
+	if p.ToTS == 0 { // spares reading the regions of an outline
+		return nil, 0, 0
+	}
 	byStore := map[uint64]*Proof{}
 	for _, x := range proofs {
 		byStore[x.StoreID] = x
 	}
 	now := hashedAt(p)
-	for _, r := range keptRegions(p) {
+	for r, err := range p.AllRegions() {
+		if err != nil {
+			return append(differ, Violation{Truth: "replicas-agree", What: err.Error()}), 0, 0
+		}
+		if !isCompared(p, r) {
+			continue
+		}
 		var replicas []replicaHash
 		hashed := true
-		for _, id := range r.stores {
+		for _, id := range r.KeptStores {
 			x := byStore[id]
 			if x == nil || x.Hashes == nil {
 				hashed = false
-			} else if h, ok := x.Hashes[r.id]; ok {
+			} else if h, ok := x.Hashes[r.ID]; ok {
 				replicas = append(replicas, replicaHash{id, h})
 			} else {
-				differ = append(differ, Violation{Truth: "replicas-agree", Region: r.id,
+				differ = append(differ, Violation{Truth: "replicas-agree", Region: r.ID,
 					What: fmt.Sprintf("store %d has no live replica of the region", id)})
 			}
 		}
 		differences, unsure := compareHashes(replicas, now)
 		for _, what := range differences {
-			differ = append(differ, Violation{Truth: "replicas-agree", Region: r.id, What: what})
+			differ = append(differ, Violation{Truth: "replicas-agree", Region: r.ID, What: what})
 		}
 		if hashed && !unsure {
 			compared++
@@ -136,25 +150,11 @@ func Compare(p *plan.Plan, proofs []*Proof) (differ []Violation, compared, missi
 	return differ, compared, missing
 }
 
-type keptRegion struct {
-	id     uint64
-	stores []uint64
-}
-
-// keptRegions returns the regions whose replicas must be equal after the plan: those that a rewind
-// keeps on several stores, unless it leaves them uncompared. Without a rewind there are none: raft
-// brings the other replicas up to date once TiKV runs.
-func keptRegions(p *plan.Plan) []keptRegion {
-	var out []keptRegion
-	if p.ToTS == 0 {
-		return nil
-	}
-	for _, r := range p.Regions {
-		if len(r.KeptStores) > 1 && !r.Uncompared {
-			out = append(out, keptRegion{r.ID, r.KeptStores})
-		}
-	}
-	return out
+// isCompared tells whether the replicas of a region must be equal after the plan: a rewind keeps it
+// on several stores, and does not leave it uncompared. Without a rewind, raft brings the other
+// replicas up to date once TiKV runs.
+func isCompared(p *plan.Plan, r *plan.RegionPlan) bool {
+	return p.ToTS != 0 && len(r.KeptStores) > 1 && !r.Uncompared
 }
 
 // ReadProof reads a proof file.
