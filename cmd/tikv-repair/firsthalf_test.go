@@ -36,7 +36,8 @@ func TestCheckIsTheFirstHalfOfRecover(t *testing.T) {
 		all := run("check /pd"+stores, &advice)
 		alone := run("check /store0", new(any)) // it needs no dry run
 		for _, name := range must(mem.List("/store0/db")) {
-			isReadAtOpening := strings.HasPrefix(name, "MANIFEST") || strings.HasSuffix(name, ".log")
+			isReadAtOpening := strings.HasPrefix(name, "MANIFEST") ||
+				strings.HasSuffix(name, ".log")
 			if path := "/store0/db/" + name; isReadAtOpening && all.Of(path) > alone.Of(path) {
 				t.Errorf("%s: %d bytes of %s are read, and %d by one opening", fixture,
 					all.Of(path), name, alone.Of(path))
@@ -52,7 +53,8 @@ func TestCheckIsTheFirstHalfOfRecover(t *testing.T) {
 			run(strings.TrimPrefix(c.Command, "tikv-repair ")+" --dry-run", &own)
 			delete(c.Price, "to_ts")
 			if !reflect.DeepEqual(c.Price, own.Plan.Price) {
-				t.Errorf("%s: the price is %v, and check says %v", c.Command, own.Plan.Price, c.Price)
+				t.Errorf("%s: the price is %v, and check says %v", c.Command, own.Plan.Price,
+					c.Price)
 			}
 		}
 	}

@@ -26,7 +26,8 @@ func checkWithOldRows(t *testing.T, fixture, stores, flags string,
 		_, hasRegion := s.RegionFinder().Find(mvcc.DataKey([]byte("u"), 1))
 		s.Close()
 		if hasRegion {
-			files = append(files, must(many.AddOldRows(fixtures.Disk(mem), dir, time.Unix(1, 0)))...)
+			files = append(files,
+				must(many.AddOldRows(fixtures.Disk(mem), dir, time.Unix(1, 0)))...)
 		}
 	}
 	var out, said strings.Builder
@@ -104,7 +105,7 @@ func TestCheckSkipsALongGuard(t *testing.T) {
 		screen, share := checkWithOldRows(t, "v857-restored3", threeStores, "--quick",
 			func(e *term.Env) { e.Patience = patience })
 		skips := patience == time.Nanosecond
-		if strings.Contains(screen, "If it finds a further loss") != skips || 
+		if strings.Contains(screen, "If it finds a further loss") != skips ||
 			(share <= 0.02) != skips {
 			t.Errorf("in %v, check has read %.3f of the old rows\n%s", patience, share, screen)
 		}

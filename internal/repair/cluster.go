@@ -69,7 +69,7 @@ type ClusterOptions struct {
 	// onePart is set by Apply: only one store of the plan is given.
 	onePart bool
 
-	// damageMet is the error with which an earlier attempt has met damaged files. planAll sets it,
+	// damageMet is the error with which an earlier attempt has met damaged files. repeat sets it,
 	// so that the next attempt reads all files.
 	damageMet error
 	// expectsNoRewind is set if an attempt that has read strictly has found no need for a rewind.

@@ -34,7 +34,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
-// driver is one run of a command. It makes one attempt to plan, or rarely more: see planAll.
+// driver is one run of a command. It makes one attempt to plan, or rarely more: see repeat.
 type driver struct {
 	// options are the caller's options. The driver adds its own results, such as the consistent T,
 	// the examination and the replicas to avoid. So these reach the next attempt.
@@ -56,10 +56,10 @@ type driver struct {
 	timeOfGuards time.Duration
 }
 
-// attempt is the state of one pass from opening the stores to the preview. planAll clears it before
+// attempt is the state of one pass from opening the stores to the preview. repeat clears it before
 // each pass.
 type attempt struct {
-	// mode says how the command behaves. runAttempt sets it before it opens the stores.
+	// mode says how the command behaves. openAndExamine sets it before it opens the stores.
 	mode mode
 	// result is the result for the caller. The steps add to it, and finish completes it.
 	result *ClusterResult
@@ -203,36 +203,40 @@ func (d *driver) openAndExamine(ctx context.Context) (err error) {
 	return d.examineOnce(ctx)
 }
 
-// runAttempt opens and examines the stores, makes or finds the plan, and lets the stores prepare
-// their parts. It publishes no change.
-func (d *driver) runAttempt(ctx context.Context, run *Options) error {
+// findPlan opens and examines the stores, and makes or finds the plan.
+func (d *driver) findPlan(ctx context.Context) error {
 	if err := d.openAndExamine(ctx); err != nil {
 		return err
 	}
-	if d.mode.planIsFixed {
-		if err := d.recallReceipt(); err != nil {
-			return err
-		}
-	} else {
+	if !d.mode.planIsFixed {
 		// Stop if the same command has finished before: a new plan would repeat its changes.
 		if err := d.detectFinishedRepair(ctx); err != nil {
 			return err
 		}
-		if d.result.DoneBefore {
-			return d.recallReceipt()
-		}
-		if err := d.makePlan(ctx); err != nil {
+	}
+	if d.mode.planIsFixed || d.result.DoneBefore {
+		if err := d.recallReceipt(); err != nil {
 			return err
 		}
-		if err := RefuseFutureT(d.plan.ToTS, d.options.Now, d.reports); err != nil {
-			return err
-		}
+	} else if err := d.makePlan(ctx); err != nil {
+		return err
+	} else if err := RefuseFutureT(d.plan.ToTS, d.options.Now, d.reports); err != nil {
+		return err
 	}
 	d.result.PlanID, d.result.Plan = d.plan.PlanID, d.plan
-	if r := d.options.Silent; r != nil && r.OnlyPlan {
-		return nil
+	return nil
+}
+
+// runAttempt finds the plan, and lets the stores prepare their parts. It publishes no change.
+func (d *driver) runAttempt(ctx context.Context, run *Options) error {
+	if err := d.findPlan(ctx); err != nil || d.result.DoneBefore {
+		return err
 	}
 	if d.staysOpen {
+		// The usual check is that of a sound cluster, and the plan alone shows that.
+		if d.options.Quick && d.plan.Busy() == 0 && len(d.plan.Blocking()) == 0 {
+			return nil
+		}
 		if _, err := askEach(ctx, d.stores, rpc.InTurn, agent.Savepoint, rpc.Empty{}); err != nil {
 			return err
 		}

@@ -18,9 +18,6 @@ type Silent struct {
 	// its preview, and ends with ErrTooLong unless it is refused. The guards of all choices share
 	// the limit.
 	Patience time.Duration
-	// OnlyPlan ends the run as soon as the plan exists. The stores then do not prepare their parts,
-	// and the guard reads no rows.
-	OnlyPlan bool
 	// HasReadOldData: check has found no damage in the data that ClusterOptions.Quick skips.
 	HasReadOldData bool
 }

@@ -67,8 +67,8 @@ func Examine(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*Exami
 	return &Examined{d, d.adviseOnDamage(err)}, found
 }
 
-// Plan is Cluster for the examined stores. o may differ from the options of Examine only in Plan,
-// Silent and Show.
+// Plan is Cluster for the examined stores. o may differ from the options of Examine only in Plan
+// and Show. With Quick, it ends at a plan that has nothing to do.
 func (e *Examined) Plan(ctx context.Context, o ClusterOptions) (*ClusterResult, error) {
 	if e.err != nil {
 		return nil, e.err

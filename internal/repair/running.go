@@ -78,9 +78,10 @@ func whileRunning(o ClusterOptions) ClusterOptions {
 // replicas of one moment. Only the previews have a time limit: GC may pass T meanwhile.
 func (d *driver) previewRunning(ctx context.Context) error {
 	limited := d.options.Silent
-	d.options.Silent = &Silent{Patience: math.MaxInt64, OnlyPlan: true}
+	d.options.Silent = &Silent{Patience: math.MaxInt64}
 	ctx, run := rpc.WithSay(ctx, d.options.Step), new(Options)
-	if _, err := d.planAll(ctx, run); err != nil || d.result.DoneBefore {
+	err := d.repeat(ctx, func() error { return d.findPlan(ctx) })
+	if err != nil || d.result.DoneBefore {
 		return err
 	}
 	isFatal := func(p problem.Record) bool { return p.Severity == problem.Fatal }

@@ -35,18 +35,14 @@ type planner struct {
 }
 
 func (r *planner) Examine(args recommend.RecoverArgs) (found repair.Found) {
-	r.close()
-	r.args, r.clients = args, r.AtAll(r.TryReach(args.Dirs))
-	r.examined, found = repair.Examine(r.ctx, r.clients,
+	r.args = args
+	r.examined, found = repair.Examine(r.ctx, r.reach(args.Dirs),
 		r.recoverOptions(new(choice.DryRun), args.FailedStores, choice.RecoverFlags{}))
 	return found
 }
 
-func (r *planner) Plan(failedStores []uint64, flags choice.RecoverFlags,
-	onlyPlan bool) (out choice.DryRun) {
-	o := r.recoverOptions(&out, failedStores, flags)
-	o.Silent.OnlyPlan = onlyPlan
-	res, err := r.examined.Plan(r.ctx, o)
+func (r *planner) Plan(failedStores []uint64, flags choice.RecoverFlags) (out choice.DryRun) {
+	res, err := r.examined.Plan(r.ctx, r.recoverOptions(&out, failedStores, flags))
 	if res != nil && res.DoneBefore { // the driver then makes no plan
 		out.Plan = &plan.Plan{Final: true}
 	}
@@ -54,7 +50,14 @@ func (r *planner) Plan(failedStores []uint64, flags choice.RecoverFlags,
 	return out
 }
 
-// close closes the stores of the last Examine.
+// reach returns the stores for the next dry runs, instead of those of the earlier ones.
+func (r *planner) reach(dirs []string) []rpc.Client {
+	r.close()
+	r.clients = r.AtAll(r.TryReach(dirs))
+	return r.clients
+}
+
+// close closes the stores of the last dry run.
 func (r *planner) close() {
 	if r.examined != nil {
 		r.examined.Close()
@@ -100,13 +103,11 @@ func (r *planner) Mend(how plan.Mend, raftLost bool) (out choice.DryRun) {
 	if r.run.Stores[0].StoreID == 0 {
 		o.StoreID, o.ClusterID = r.Nodes.Cluster.FindLostIdentity(r.ctx)
 	}
-	out.Err = r.tryOn(r.run.StoreDirs, func(stores []rpc.Client) error {
-		res, err := repair.Mend(r.ctx, stores[0], nil, how, o)
-		if res != nil {
-			out.StoreLoss = summarize.Store(res, nil, nil)
-		}
-		return err
-	})
+	res, err := repair.Mend(r.ctx, r.reach(r.run.StoreDirs)[0], nil, how, o)
+	out.Err = err
+	if res != nil {
+		out.StoreLoss = summarize.Store(res, nil, nil)
+	}
 	return out
 }
 
@@ -117,10 +118,7 @@ func (r *planner) Tombstone(regions []uint64) (out choice.DryRun) {
 			out.StoreLoss = summarize.Store(res, nil, nil)
 			setRefusals(&out, res.Problems, nil)
 		}}
-	out.Err = r.tryOn(r.run.StoreDirs, func(stores []rpc.Client) error {
-		_, err := regionedit.Edit(r.ctx, stores[0], o)
-		return err
-	})
+	_, out.Err = regionedit.Edit(r.ctx, r.reach(r.run.StoreDirs)[0], o)
 	return out
 }
 
@@ -133,13 +131,6 @@ func (a *App) DryRunOn(dirs []string, dryRun func([]rpc.Client, *repair.Silent) 
 	stores := a.AtAll(a.TryReach(dirs))
 	defer closeLocal(stores)
 	return dryRun(stores, &repair.Silent{Patience: a.patience()})
-}
-
-// tryOn makes a dry run on some stores.
-func (r *planner) tryOn(dirs []string, dryRun func([]rpc.Client) error) error {
-	stores := r.AtAll(r.TryReach(dirs))
-	defer closeLocal(stores)
-	return dryRun(stores)
 }
 
 // newOptions returns the options of a dry run that writes its preview into out. forced are the
@@ -159,7 +150,7 @@ func (r *planner) newOptions(command string, out *choice.DryRun,
 	}
 	return repair.ClusterOptions{Command: command, DryRun: true, Plan: o,
 		Silent: &repair.Silent{Patience: r.patience()},
-		Now:       r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
+		Now:    r.run.compareOptions.Now, Threads: r.Threads, Memory: int64(r.Memory),
 		Version: r.Version, DeletedRows: deletedrows.Options{FS: r.FS, Dirs: r.OutputDirs},
 		Show: func(s *repair.Overview) {
 			out.Plan = s.Plan

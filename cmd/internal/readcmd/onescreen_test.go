@@ -66,7 +66,7 @@ type tooLong struct{ recommend.Planner }
 
 func (tooLong) Examine(recommend.RecoverArgs) repair.Found { return repair.Found{} }
 
-func (tooLong) Plan([]uint64, choice.RecoverFlags, bool) choice.DryRun {
+func (tooLong) Plan([]uint64, choice.RecoverFlags) choice.DryRun {
 	return choice.UnknownOutcome()
 }
 

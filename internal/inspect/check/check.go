@@ -292,8 +292,8 @@ type checker struct {
 	strayRawKeys problem.StrayKeys
 	// damagedRanges has the key ranges of the damaged SSTs of the data column families
 	damagedRanges []scan.Span
-	// For describePass: the SSTs without a fault, the shards that have read all their rows, and whether
-	// a blob file or one of its values cannot be read.
+	// For describePass: the SSTs without a fault, the shards that have read all their rows, and
+	// whether a blob file or one of its values cannot be read.
 	goodSSTs map[uint64]bool
 	finished []*shard
 	badBlob  atomic.Bool

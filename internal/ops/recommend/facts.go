@@ -93,10 +93,9 @@ type Facts struct {
 // Planner makes dry runs that print nothing, with the code of the repairs.
 type Planner interface {
 	// Examine opens and examines some stores, as recover does before it plans. Plan plans one
-	// choice on the stores of the last Examine, and has its error if that has failed. With
-	// onlyPlan, it is faster, but misses the refusals of the steps after the plan.
+	// choice on the stores of the last Examine, and has its error if that has failed.
 	Examine(RecoverArgs) repair.Found
-	Plan(failedStores []uint64, flags choice.RecoverFlags, onlyPlan bool) choice.DryRun
+	Plan(failedStores []uint64, flags choice.RecoverFlags) choice.DryRun
 	// Survey plans recover from the reports alone, also while stores run. It returns nil if that
 	// fails.
 	Survey(RecoverArgs) *plan.Plan

@@ -48,22 +48,19 @@ func lacksRaftDir(s *check.CheckResult) bool {
 func (c *recommender) findRecoverCommand() *recovery {
 	r := c.newRecovery()
 	quick := r.seemsIntact || c.Quick && !c.StoppedEarly
-	// A cluster without damage mostly needs nothing, or a rewind. The plan is enough to tell which.
-	// One without a quorum needs a repair, so a dry run that ends at the plan would be repeated.
-	facts := choice.Facts{OnlyPlanned: quick && !c.noQuorum,
-		Repaired: c.LastRepair.Phase == undo.InService || c.awaitsResume()}
-	for {
-		c.correctMissing(c.planner.Examine(c.recoverArgs(r, quick)))
-		r.DryRun = c.planChoice(r, choice.RecoverFlags{Kind: choice.KeepAll}, facts.OnlyPlanned)
-		if !r.Fails() || !c.workAround(r, r.Err) {
-			break
-		}
+	dryRun := func(flags choice.RecoverFlags) choice.DryRun {
+		out := c.planner.Plan(c.listMissingIDs(), flags)
+		c.countCheckpoints(out.Plan)
+		r.seemsIntact = r.seemsIntact && !out.MetDamage
+		return out
 	}
-	facts.Plain, r.planWithoutRewind = r.DryRun, r.Plan
-	r.choose(choice.Decide(facts, func(flags choice.RecoverFlags) choice.DryRun {
-		const onlyPlan = false
-		return c.planChoice(r, flags, onlyPlan)
-	}))
+	for again := true; again; again = r.Fails() && c.workAround(r, r.Err) {
+		c.correctMissing(c.planner.Examine(c.recoverArgs(r, quick)))
+		r.DryRun = dryRun(choice.RecoverFlags{Kind: choice.KeepAll})
+	}
+	r.planWithoutRewind = r.Plan
+	r.choose(choice.Decide(choice.Facts{Plain: r.DryRun,
+		Repaired: c.LastRepair.Phase == undo.InService || c.awaitsResume()}, dryRun))
 	return r
 }
 
@@ -92,15 +89,6 @@ func (r *recovery) choices() []choice.Choice {
 }
 
 func (r *recovery) rewinds() bool { return r.Kind != choice.KeepAll }
-
-// planChoice makes the dry run of one choice on the examined stores.
-func (c *recommender) planChoice(r *recovery, flags choice.RecoverFlags,
-	onlyPlan bool) choice.DryRun {
-	out := c.planner.Plan(c.listMissingIDs(), flags, onlyPlan)
-	c.countCheckpoints(out.Plan)
-	r.seemsIntact = r.seemsIntact && !out.MetDamage
-	return out
-}
 
 // countCheckpoints extends the period in which commits may be missing to the last checkpoint in a
 // running PD. The planner gets only the files of a stopped one. p may be nil.

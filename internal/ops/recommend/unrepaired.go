@@ -65,7 +65,7 @@ func (c *recommender) wouldRepeatChangeNothing(repairID string) bool {
 	for _, quick := range []bool{true, false} {
 		c.planner.Examine(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed,
 			PD: withPD.pdEvidence, Quick: quick})
-		r := c.planner.Plan(last.Failed, choice.RecoverFlags{Kind: choice.KeepAll}, quick)
+		r := c.planner.Plan(last.Failed, choice.RecoverFlags{Kind: choice.KeepAll})
 		if r.Err != nil || r.Plan == nil || r.Plan.Busy() > 0 {
 			return false
 		}

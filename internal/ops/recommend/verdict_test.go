@@ -29,8 +29,8 @@ const testCluster = 7
 type world struct {
 	Facts
 	Planner // nil: no test plans the repair of one store
-	pds       []*pd.MemberState
-	stores    []check.Portable
+	pds     []*pd.MemberState
+	stores  []check.Portable
 	// repair is the dry run if stores are lost or damaged.
 	repair choice.DryRun
 	// outage is the one that a survey finds.
@@ -66,7 +66,7 @@ func newWorld() *world {
 
 func (w *world) Examine(RecoverArgs) repair.Found { return repair.Found{} }
 
-func (w *world) Plan(failedStores []uint64, _ choice.RecoverFlags, _ bool) choice.DryRun {
+func (w *world) Plan(failedStores []uint64, _ choice.RecoverFlags) choice.DryRun {
 	if len(failedStores) > 1 || len(w.stores[0].Problems) > 0 {
 		return w.repair
 	}

@@ -121,15 +121,13 @@ func (c Choice) precedesAllSigns() bool {
 
 // Facts are what check knows before it chooses.
 type Facts struct {
-	// Plain is the dry run of recover without a rewind. With OnlyPlanned it has stopped at its
-	// plan, and so lacks the refusals of the later steps.
-	Plain       DryRun
-	OnlyPlanned bool
+	// Plain is the dry run of recover without a rewind.
+	Plain DryRun
 	// Repaired: an earlier repair is done. TiKV has run since, or resume is still to come.
 	Repaired bool
 }
 
-// Decide returns the choices. The last one is the advice. dryRun makes an entire dry run.
+// Decide returns the choices. The last one is the advice.
 func Decide(f Facts, dryRun func(RecoverFlags) DryRun) []Choice {
 	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: f.Plain}
 	if keep.Plan == nil {
@@ -139,10 +137,6 @@ func Decide(f Facts, dryRun func(RecoverFlags) DryRun) []Choice {
 		// Do not repair again just for torn transactions. If TiKV has run since, a rewind would
 		// delete all new commits. If resume is still to come, the operator has just chosen a time.
 		return []Choice{keep}
-	}
-	if f.OnlyPlanned && keep.changesStores() {
-		keep.DryRun = dryRun(keep.RecoverFlags)
-		keep.Plan = cmp.Or(keep.Plan, f.Plain.Plan)
 	}
 	if keep.changesStores() {
 		keep = acceptHarmless(keep, dryRun)
