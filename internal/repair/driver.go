@@ -135,7 +135,7 @@ func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
 		beforeFence:  d.saveDeletedRows,
 		beforeCommit: d.keepDeletedRows,
 		atOnce:       d.storesAtOnce(),
-		rehearses:    o.Silent != nil,
+		isSilent:     o.Silent != nil,
 		Options:      agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
 	if o.Confirm != nil {
 		run.Confirm = func() (bool, error) { return o.Confirm(d.overview) }

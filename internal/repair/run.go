@@ -36,9 +36,9 @@ type Options struct {
 	beforeFence func(context.Context) error
 	// beforeCommit is called when all stores are fenced; may be nil.
 	beforeCommit func(context.Context) error
-	// rehearses ends the run after "refuse". Cluster sets it for a Rehearsal.
-	rehearses bool
-	atOnce    int // stores of a host that write side by side; 0: one
+	// isSilent ends the run after "refuse". Cluster sets it for a Silent dry run.
+	isSilent bool
+	atOnce   int // stores of a host that write side by side; 0: one
 }
 
 // Participant is one store of a Run, with its planned change.
@@ -118,7 +118,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if !anyMember(func(m *Participant) bool { return m.Changes || m.Begun || m.StayFenced }) {
 		return endWith(commit.StateUnchanged, nil)
 	}
-	if o.rehearses {
+	if o.isSilent {
 		return endWith(commit.StateDryRun, nil)
 	}
 	// If an earlier run has released a store, TiKV may be running. Older versions of the tool did
