@@ -38,15 +38,16 @@ func (s *Store) RememberLookups(memory int64) {
 
 // RememberVersion notes what RowProbe.Find would return for a row at a time.
 func (s *Store) RememberVersion(row []byte, at, commit mvcc.TS, record []byte) {
-	if s.mayRemember() {
+	if s.RemembersLookups() {
 		s.remember(CFWrite, mvcc.AppendTS(bytes.Clone(row), at), lookupResult{commit, record})
 	}
 }
 
-func (s *Store) mayRemember() bool { return s.lookups != nil && s.lookups.room.Load() > 0 }
+// RemembersLookups tells whether all results since RememberLookups have fitted.
+func (s *Store) RemembersLookups() bool { return s.lookups != nil && s.lookups.room.Load() > 0 }
 
 func (s *Store) remember(cf string, key []byte, r lookupResult) {
-	if !s.mayRemember() || !s.dependsOnlyOnSSTs(cf, key) {
+	if !s.RemembersLookups() || !s.dependsOnlyOnSSTs(cf, key) {
 		return
 	}
 	const overhead = 100 // of the map

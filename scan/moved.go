@@ -164,8 +164,12 @@ func (m *movedRecords) addRecords(s *Store, cf *rocks.CF) {
 		m.noteError(errors.Join(err, done()))
 		m.addRangeTombstones(tombstones)
 	}
+	threads := s.options.Threads
+	if cf.Meta.Name == CFDefault { // its blocks can be huge
+		threads = 1
+	}
 	var mu sync.Mutex
-	m.noteError(s.eachGroup(context.Background(), slices.Collect(m.regions.Regions()),
+	m.noteError(eachGroup(context.Background(), threads, slices.Collect(m.regions.Regions()),
 		func(_ context.Context, _ []*Region, keys Span) error {
 			records, err := cf.NewPassWithout(others, keys.Start, keys.End, nil)
 			if err != nil {

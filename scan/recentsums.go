@@ -11,11 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file brings a cached Sum up to date after a change of recent records; see Sums. It must hash
-// these records as the pass over all rows does, in package check.
+// This file hashes the recent records of replicas without their old ones; see Sums. It must hash
+// them as the pass over all rows does, in package check.
 
 // RecordHash returns what a record adds to a Sum. row is the hash of its key without a timestamp.
 // ts is the commit_ts of a version, 0 for a lock, and the inverted start_ts for a long value.
@@ -56,17 +57,58 @@ func (s *Store) renewSums(ctx context.Context, m *Sums, replicas []*Region) erro
 	if mode, err := s.RawMode(); err != nil || mode == RawV1 || mode == RawV1TTL {
 		return err
 	}
-	recent := map[*Region]*uint64{}
-	for _, r := range replicas {
-		recent[r] = new(uint64)
+	hashes, err := s.hashRecent(ctx, m, replicas)
+	for r, hash := range hashes {
+		sum := m.known[rangeOf(r)].Sum
+		sum.Kept, sum.Recent = sum.Kept-sum.Recent+*hash, *hash
+		m.Keep(*r, m.Rule, sum)
 	}
-	err := s.eachGroup(ctx, replicas, func(ctx context.Context, group []*Region, keys Span) error {
+	return err
+}
+
+// RecentSums returns sums that cover only the locks and the versions after a time, in the order of
+// the replicas. It returns none if the store may have raw data.
+func (s *Store) RecentSums(ctx context.Context, after mvcc.TS, replicas []Region) ([]Sum, error) {
+	if mode, err := s.RawMode(); err != nil || mode != RawNone {
+		return nil, err
+	}
+	sorted := slices.Collect((&Store{Regions: replicas}).RegionFinder().Regions())
+	hashes, err := s.hashRecent(ctx, &Sums{border: after}, sorted)
+	if err != nil || len(sorted) < len(replicas) {
+		return nil, err
+	}
+	sums := make([]Sum, len(replicas))
+	for i := range replicas {
+		sums[i].Kept = *hashes[&replicas[i]]
+	}
+	return sums, nil
+}
+
+// hashRecent returns Sum.Recent of sorted replicas, for the border of m; none after an error.
+func (s *Store) hashRecent(ctx context.Context, m *Sums, replicas []*Region) (map[*Region]*uint64,
+	error) {
+	hashes, lowest := map[*Region]*uint64{}, map[uint64]bool{}
+	for _, r := range replicas {
+		hashes[r] = new(uint64)
+	}
+	for _, f := range s.DB.CF(CFDefault).Files() {
+		if f.Level >= manifest.NumLevels-2 {
+			lowest[f.Number] = true
+		}
+	}
+	read := func(ctx context.Context, group []*Region, keys Span) error {
+		spans := make([]Span, len(group))
+		for i, r := range group {
+			spans[i].Start, spans[i].End = r.Bounds()
+		}
+		defer s.Reserve(spans, CFWrite, CFDefault)()
 		for _, cf := range []string{CFLock, CFWrite} {
-			reader := recentReader{store: s, sums: m, cf: cf, values: s.Values(keys.End)}
+			reader := recentReader{store: s, sums: m, cf: cf,
+				values: []*Values{{s: s, upper: keys.End, without: lowest}, s.Values(keys.End)}}
 			err := reader.open(keys)
 			for _, r := range group {
 				if err == nil {
-					err = reader.addReplica(ctx, r, recent[r])
+					err = reader.addReplica(ctx, r, hashes[r])
 				}
 			}
 			if err := errors.Join(err, reader.close()); err != nil {
@@ -74,23 +116,18 @@ func (s *Store) renewSums(ctx context.Context, m *Sums, replicas []*Region) erro
 			}
 		}
 		return nil
-	})
-	if err != nil {
-		return err
 	}
-	for r, hash := range recent {
-		sum := m.known[rangeOf(r)].Sum
-		sum.Kept, sum.Recent = sum.Kept-sum.Recent+*hash, *hash
-		m.Keep(*r, m.Rule, sum)
+	if err := eachGroup(ctx, s.options.Threads, replicas, read); err != nil {
+		return nil, err
 	}
-	return nil
+	return hashes, nil
 }
 
-// eachGroup divides sorted replicas among the threads. It calls read for each group, with keys that
+// eachGroup divides sorted replicas among threads. It calls read for each group, with keys that
 // cover it. Those of two groups overlap only if replicas do.
-func (s *Store) eachGroup(ctx context.Context, replicas []*Region,
+func eachGroup(ctx context.Context, threads int, replicas []*Region,
 	read func(ctx context.Context, group []*Region, keys Span) error) error {
-	threads := max(s.options.Threads, 1)
+	threads = max(threads, 1)
 	g, ctx := fsys.NewGroup(ctx)
 	g.SetLimit(threads)
 	for group := range slices.Chunk(replicas, len(replicas)/(2*threads)+1) {
@@ -100,10 +137,7 @@ func (s *Store) eachGroup(ctx context.Context, replicas []*Region,
 			_, end := r.Bounds()
 			keys.End = MaxKey(keys.End, end)
 		}
-		g.Go(func() error {
-			defer s.Reserve([]Span{keys}, CFWrite, CFDefault)()
-			return read(ctx, group, keys)
-		})
+		g.Go(func() error { return read(ctx, group, keys) })
 	}
 	return g.Wait()
 }
@@ -114,7 +148,9 @@ type recentReader struct {
 	sums    *Sums
 	cf      string
 	records *rocks.Stream
-	values  *Values
+	// values are asked in turn. The first leaves out the lowest levels, where each lookup would
+	// read a block of old rows. They cannot hide a record of a higher level.
+	values []*Values
 	// lastValue is the key that values has looked up last. end is that of the last replica.
 	lastValue, end []byte
 }
@@ -132,7 +168,7 @@ func (r *recentReader) close() error {
 	if r.records == nil {
 		return nil
 	}
-	return errors.Join(r.records.Close(), r.values.Close())
+	return errors.Join(r.records.Close(), r.values[0].Close(), r.values[1].Close())
 }
 
 func (r *recentReader) addReplica(ctx context.Context, replica *Region, sum *uint64) error {
@@ -186,15 +222,19 @@ func (r *recentReader) addValue(row []byte, start mvcc.TS, sum *uint64) error {
 	key := mvcc.AppendTS(bytes.Clone(row), start)
 	// Pessimistic transactions can commit in another order than they began.
 	if bytes.Compare(key, r.lastValue) < 0 {
-		if err := r.values.Close(); err != nil {
+		if err := errors.Join(r.values[0].Close(), r.values[1].Close()); err != nil {
 			return err
 		}
-		r.values = r.store.Values(r.values.upper)
 	}
 	r.lastValue = key
-	value, found, err := r.values.Get(key)
-	if found {
-		*sum += RecordHash(xxh3.Hash(row), ^start, value)
+	for _, in := range r.values {
+		value, found, err := in.Get(key)
+		if found {
+			*sum += RecordHash(xxh3.Hash(row), ^start, value)
+		}
+		if found || err != nil {
+			return err
+		}
 	}
-	return err
+	return nil
 }

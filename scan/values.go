@@ -11,6 +11,8 @@ import (
 type Values struct {
 	s     *Store
 	upper []byte // of all keys
+	// without has the numbers of SSTs that are left out.
+	without map[uint64]bool
 	// stream is opened by Get: on first use, and again after an error.
 	stream      *rocks.Stream
 	readEarlier int64 // bytes that were read by streams that ended with an error
@@ -34,7 +36,8 @@ func (v *Values) Get(key []byte) (value []byte, found bool, err error) {
 
 func (v *Values) read(key []byte) (value []byte, found bool, err error) {
 	if v.stream == nil {
-		if v.stream, err = v.s.DB.CF(CFDefault).NewStream(key, v.upper, nil); err != nil {
+		v.stream, err = v.s.DB.CF(CFDefault).NewStreamWithout(v.without, key, v.upper)
+		if err != nil {
 			return nil, false, err
 		}
 	}
@@ -64,10 +67,12 @@ func (v *Values) Read() int64 {
 	return v.readEarlier + v.stream.Read()
 }
 
-// Close closes the SSTs.
+// Close closes the SSTs. A later Get opens them again, and may have any key.
 func (v *Values) Close() error {
 	if v.stream == nil {
 		return nil
 	}
-	return v.stream.Close()
+	stream := v.stream
+	v.stream, v.readEarlier = nil, v.Read()
+	return stream.Close()
 }

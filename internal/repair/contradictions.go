@@ -82,8 +82,15 @@ func (d *driver) compareOptionsAfterRepair() compare.Options {
 	if d.options.Given != nil {
 		return withRowsOnlyIn(o, nil) // after `apply`, `release` compares the hashes of the stores
 	}
-	rewoundOnSeveralStores := verify.Kept(d.plan)
-	return withRowsOnlyIn(o, rewoundOnSeveralStores)
+	return d.withRewoundRows(o)
+}
+
+// withRewoundRows narrows a comparison to the regions that a rewind keeps on several stores. With
+// --quick, it begins with their recent rows: the repair changes no others.
+func (d *driver) withRewoundRows(o compare.Options) compare.Options {
+	o.RecentFirst = d.options.Quick && d.mode.reading != agent.ReadAll && !d.plan.Heals() &&
+		!d.plan.MayBeCollected() && o.SafePoint <= d.plan.ToTS
+	return withRowsOnlyIn(o, verify.Kept(d.plan))
 }
 
 // otherProblems returns the problems with region records, lost ingest files and conflicting log

@@ -50,11 +50,10 @@ func (d *driver) examineAtT(ctx context.Context) error {
 	gcMayHavePassedT := d.plan.MayBeCollected()
 	if !gcMayHavePassedT {
 		// Only the regions that the rewind keeps on several stores need a comparison.
-		keptOnSeveralStores := verify.Kept(d.plan)
-		if len(keptOnSeveralStores) == 0 {
+		if verify.Compared(d.plan) == 0 {
 			return nil
 		}
-		o = withRowsOnlyIn(o, keptOnSeveralStores)
+		o = d.withRewoundRows(o)
 	}
 	d.options.Step("comparing the replicas at T")
 	before := d.options.Plan.Examination

@@ -33,6 +33,9 @@ type Options struct {
 	// Unread selects the regions of which only the region records are compared, and no rows; nil:
 	// none.
 	Unread func(region uint64) bool
+	// RecentFirst compares the versions up to SafePoint only in regions in which the later ones or
+	// the locks differ, or which have a damaged or lagging replica.
+	RecentFirst bool
 	// SafePoint is the GC safe point; MaxTS if it is unknown. Stale is true if SafePoint may be out
 	// of date, so that GC may have gone further. Then only the newest version of each row must be
 	// on all replicas.
@@ -145,6 +148,8 @@ type Region struct {
 	Unfounded uint64 `json:"unfounded_store_id,omitempty"`
 	// Unread: only the region records were compared.
 	Unread bool `json:"rows_not_read,omitempty"`
+	// OnlyRecent: Options.RecentFirst has left out the old versions.
+	OnlyRecent bool `json:"-"`
 	// Dropped counts keys of dropped tables. Each store deletes them by itself.
 	Dropped int64 `json:"keys_of_dropped_tables,omitempty"`
 	Rows    []Row `json:"rows,omitempty"` // the first keys that differ

@@ -6,7 +6,7 @@ import "slices"
 type Coverage struct {
 	// Compared have at least two replicas with the same rows.
 	Compared int `json:"regions_compared"`
-	// Unread were compared only by their region records.
+	// Unread were compared only by their region records, and at most by their recent rows.
 	Unread int `json:"regions_not_read,omitempty"`
 	// InPart have a replica that stays, and that cannot be brought to the index of the others
 	// offline. Only the rows that it has were compared.
@@ -21,7 +21,7 @@ func (r *Examination) Coverage() (c Coverage) {
 	}
 	for _, g := range r.Replicas.Regions {
 		switch {
-		case g.Unread:
+		case g.Unread || g.OnlyRecent:
 			c.Unread++
 		case g.Verdict == Differs:
 		case slices.ContainsFunc(g.Apart, staysWithData):

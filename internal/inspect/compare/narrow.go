@@ -42,8 +42,15 @@ type job struct {
 
 // narrow runs the three rounds, and adds each key that differs to its regionDiff.
 func (c *comparison) narrow(ctx context.Context, diffs []*regionDiff) error {
+	const onlyRecent = true
+	if c.options.RecentFirst {
+		if err := c.fetchSums(ctx, diffs, onlyRecent); err != nil {
+			return err
+		}
+		diffs = slices.DeleteFunc(slices.Clone(diffs), (*regionDiff).endIfRecentAgree)
+	}
 	// Round 1: the sums.
-	if err := c.fetchSums(ctx, diffs); err != nil {
+	if err := c.fetchSums(ctx, diffs, !onlyRecent); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(diffs, (*regionDiff).hasLocatedGaps) { // they may be in dropped tables
@@ -113,7 +120,7 @@ func (c *comparison) queries(jobs []*job) map[*cluster.Member]*Query {
 }
 
 // fetchSums fetches the sums of the replicas that are at the index of their region.
-func (c *comparison) fetchSums(ctx context.Context, diffs []*regionDiff) error {
+func (c *comparison) fetchSums(ctx context.Context, diffs []*regionDiff, onlyRecent bool) error {
 	asked := map[*cluster.Member][]*replica{}
 	for _, t := range diffs {
 		for _, p := range t.atIndex {
@@ -122,7 +129,7 @@ func (c *comparison) fetchSums(ctx context.Context, diffs []*regionDiff) error {
 	}
 	var mu sync.Mutex
 	return c.cluster.Each(ctx, func(ctx context.Context, _ int, m *cluster.Member) error {
-		q := SumQuery{SumRule: c.options.Rule()}
+		q := SumQuery{SumRule: c.options.Rule(), OnlyRecent: onlyRecent}
 		for _, p := range asked[m] {
 			q.Regions = append(q.Regions, p.Region.ID)
 		}

@@ -189,3 +189,27 @@ func TestSumsAfterReplacedSST(t *testing.T) {
 		}
 	}
 }
+
+// With RecentFirst, only a difference in the recent records makes a comparison read the old ones.
+// Equal recent records do not pass for equal replicas.
+func TestRecentFirst(t *testing.T) {
+	for _, changed := range [][]string{{}, {"old"}, {"recent"}, {"old", "recent"}} {
+		w := openTwins(t, "single-default")
+		stores := copies(t, memfs.New(fixtures.Mem(t, "single-default")), 3)
+		row, _, _ := mvcc.SplitKey(w.versions[0])
+		e := edit{t, stores[2], stores[2].DB.NewOverlay()}
+		for _, age := range changed {
+			ts := map[string]mvcc.TS{"old": w.rule.SafePoint, "recent": w.rule.SafePoint + 1}[age]
+			e.put(scan.CFWrite, mvcc.AppendTS(bytes.Clone(row), ts), short("other", ts-1))
+		}
+		e.ov.Close()
+		o := Options{SafePoint: w.rule.SafePoint, RecentFirst: true}
+		for _, r := range run(t, stores, o).Regions {
+			differs := r.RegionID == stores[2].RegionOf(row) && slices.Contains(changed, "recent")
+			if (r.Verdict == Differs) != differs || r.OnlyRecent == differs ||
+				r.OnlyRecent && r.SameSums.Stores != nil {
+				t.Errorf("%v changed: %+v", changed, r)
+			}
+		}
+	}
+}

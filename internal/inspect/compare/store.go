@@ -45,6 +45,9 @@ var (
 type SumQuery struct {
 	scan.SumRule
 	Regions []uint64
+	// OnlyRecent leaves out the versions up to the safe point. A store that cannot do that sends
+	// the entire sums, which cover more.
+	OnlyRecent bool `json:",omitempty"`
 }
 
 // Sums answer a SumQuery.
@@ -117,7 +120,12 @@ func (l *local) sumReplicas(ctx context.Context, q SumQuery) (_ *Sums, err error
 	for i, id := range q.Regions {
 		replicas[i] = l.Region(id)
 	}
-	out.Replicas, err = check.Sums(ctx, l.s, l.threads, q.SumRule, replicas, ph.Meter)
+	if q.OnlyRecent {
+		out.Replicas, err = l.s.RecentSums(ctx, q.SafePoint, replicas)
+	}
+	if out.Replicas == nil && err == nil {
+		out.Replicas, err = check.Sums(ctx, l.s, l.threads, q.SumRule, replicas, ph.Meter)
+	}
 	out.Damaged = l.Damaged(families...)
 	return out, err
 }

@@ -31,6 +31,13 @@ func (t *regionDiff) compareSums() (readKept, readGarbage bool) {
 	return len(t.lagging) > 0, garbageMatters && t.garbageDiffers()
 }
 
+// endIfRecentAgree tells whether the sums of the recent records leave no doubt, and notes that.
+func (t *regionDiff) endIfRecentAgree() bool {
+	t.out.OnlyRecent = len(t.lagging) == 0 && t.keptSumsAgree() &&
+		!slices.ContainsFunc(t.atIndex, func(p *replica) bool { return t.isDamaged(p, p.Span()) })
+	return t.out.OnlyRecent
+}
+
 // maySkip tells whether a replica is damaged, and the caller would rather not read such replicas.
 // A gap in a dropped table changes the sum, and may be all that differs. Only the keys show that.
 func (t *regionDiff) maySkip(p *replica) bool {
