@@ -1,9 +1,11 @@
 package agent
 
 import (
+	"time"
+
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -30,6 +32,9 @@ func forecastFromJob(s *scan.Store, j Job, damageSearched bool) {
 		t := expectedT(s, j)
 		left += rewrite.BytesToRead(s, t, readsValues) + regionWorkWithoutLogs(s)
 		rewritten = newerBytes(s, t)
+		// The reports for the choice of T, and those for the plan, go through the last minutes.
+		recent := mvcc.FromTime(t.Time().Add(-5*time.Minute), false)
+		left += 2 * (s.LogBytes() + newerBytes(s, recent))
 		if j.Reading != ReadAll { // else the same pass computes the sums
 			left += int64(float64(s.DataBytes()) * comparedShare(s, j))
 		}
@@ -41,7 +46,7 @@ func forecastFromJob(s *scan.Store, j Job, damageSearched bool) {
 // reads the rows to rewind. It sets sc.workAfter to the work that follows the commit.
 func (sc *storeChange) forecastFromPlan(o *Options) {
 	s, left := sc.Store, int64(0)
-	sc.workAfter = hashWork(s, sc.plan)
+	sc.workAfter = sc.hashWork()
 	if sc.Change != nil {
 		rewritten := sc.damagedBytes()
 		if sc.storePlan.Rewind {
@@ -63,7 +68,7 @@ func (sc *storeChange) forecastFromPreview(o *Options, rewritten int64) {
 	rewritten += sc.damagedBytes()
 	sc.work = progress.WorkOn(s.FS)
 	const dryRun = false // sc.work is the forecast of the real repair, also in a dry run
-	sc.work.Left = changeWork(s, rewritten, dryRun) + hashWork(s, sc.plan)
+	sc.work.Left = changeWork(s, rewritten, dryRun) + sc.keptRowsWork() + sc.hashWork()
 	sc.work.Known = true
 	if o.DryRun {
 		progress.Expect(s.FS, changeWork(s, rewritten, o.DryRun))
@@ -96,13 +101,26 @@ func regionWork(s *scan.Store) int64 { return int64(len(s.Regions)) * progress.P
 // regionWorkWithoutLogs returns the work of a pass that skips the raft logs. It counts half.
 func regionWorkWithoutLogs(s *scan.Store) int64 { return regionWork(s) / 2 }
 
+// keptRowsWork returns the work of reading the previous rows, for the undo files. A large rewind
+// leaves them to the command deleted-rows.
+func (sc *storeChange) keptRowsWork() int64 {
+	if e := sc.Change.Effect; sc.storePlan.Rewind && e.VersionsRemoved <= deletedrows.MaxListed {
+		return sc.Change.SSTs.BytesToLookUp(e)
+	}
+	return 0
+}
+
 // hashWork returns the work of verifying a rewind, and of hashing its replicas.
-func hashWork(s *scan.Store, p *plan.Plan) int64 {
+func (sc *storeChange) hashWork() int64 {
+	s, p := sc.Store, sc.plan
 	if len(s.Regions) == 0 || p.ToTS == 0 {
 		return 0
 	}
 	compared, sums := min(verify.Compared(p), len(s.Regions)), s.Sums()
 	work := regionWorkWithoutLogs(s)
+	if sc.quick && compared > 0 && p.KnowsSafePoint() && !p.MayBeCollected() && !p.Heals() {
+		return work + newerBytes(s, p.SafePoint) // only the recent rows are compared
+	}
 	if sums.Len() > 0 && sums.Border() <= p.ToTS {
 		// These replicas keep their sums. For that, the moved records are hashed before and after
 		// the edit, and the recent ones once more.

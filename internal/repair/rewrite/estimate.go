@@ -4,6 +4,9 @@ import (
 	"context"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -106,4 +109,60 @@ func (w *Rewriter) logChanges(e *Effect) (bool, error) {
 		}
 	}
 	return false, nil
+}
+
+// lookupBytes is what the lookup of a key reads: a block of TiKV's default size.
+const lookupBytes = 32 << 10
+
+// BytesToRead estimates how much Read reads for a rewind to t. values is Options.Values.
+func BytesToRead(s *scan.Store, t mvcc.TS, values bool) (n int64) {
+	ssts, _ := describeSSTs(s) // the rewind will meet this error
+	settled, files := settledSSTs(ssts, t), s.DB.CF(scan.CFWrite).Files()
+	if len(settled) == 0 {
+		if values {
+			return s.DataBytes()
+		}
+		return s.SSTBytes(scan.CFWrite)
+	}
+	// Each changed row costs a lookup in the settled SSTs, until all blocks near them are read.
+	var rows float64
+	var changed []keyrange.Span
+	for i, f := range ssts {
+		if !settled[f.number] {
+			n += int64(files[i].Size)
+		}
+		if f.Trust && f.Max > t { // assume that its versions are evenly spread in time
+			rows += float64(f.Rows) * float64(f.Max-max(f.Min, t)+1) / float64(f.Max-f.Min+1)
+			changed = append(changed, keysOf(files[i]))
+		}
+	}
+	changed = keyrange.Union(changed)
+	addLookups := func(cf string, isLookedUp func(number uint64) bool) {
+		var near int64
+		for _, f := range s.DB.CF(cf).Files() {
+			if isLookedUp(f.Number) && keyrange.Touches(changed, keysOf(f)) {
+				near += int64(f.Size)
+			}
+		}
+		n += min(near, int64(rows*lookupBytes))
+	}
+	addLookups(scan.CFWrite, func(number uint64) bool { return settled[number] })
+	addLookups(scan.CFDefault, func(uint64) bool { return values })
+	return n
+}
+
+func keysOf(f rocks.LevelFile) keyrange.Span {
+	return keyrange.Span{Start: f.Smallest.User, End: append(slices.Clip(f.Largest.User), 0)}
+}
+
+// BytesToLookUp estimates how much is read to find the previous versions of the changed rows once
+// more, with their values. e is the result of Read.
+func (w *Rewriter) BytesToLookUp(e *Effect) (n int64) {
+	if !w.options.Values { // Read has not looked at them
+		n = min(e.DefaultRows*lookupBytes, w.store.SSTBytes(scan.CFDefault))
+	}
+	if w.store.RemembersLookups() {
+		return n
+	}
+	return n + min(e.RowsChanged*lookupBytes, e.bytesRead)
 }

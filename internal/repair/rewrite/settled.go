@@ -108,21 +108,6 @@ func describeSSTs(s *scan.Store) (ssts []sstFacts, _ error) {
 	return ssts, nil
 }
 
-// BytesToRead estimates how much Read reads for a rewind to t. values is Options.Values.
-func BytesToRead(s *scan.Store, t mvcc.TS, values bool) (n int64) {
-	ssts, _ := describeSSTs(s) // the rewind will meet this error
-	settled := settledSSTs(ssts, t)
-	if values && len(settled) == 0 { // else it reads only the values of changed rows
-		n = s.SSTBytes(scan.CFDefault)
-	}
-	for _, f := range s.DB.CF(scan.CFWrite).Files() {
-		if !settled[f.Number] {
-			n += int64(f.Size)
-		}
-	}
-	return n
-}
-
 // findSettled sets w.settled. The rewind will not count the rows of these SSTs, so findSettled
 // estimates them from the properties. No SST is settled with ReadAll, or if the store has damaged
 // files.
