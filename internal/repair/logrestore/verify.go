@@ -43,21 +43,35 @@ func (l *Logs) Verify(safePoint mvcc.TS) (doubted []uint64, err error) {
 			ids = append(ids, id)
 		}
 	}
-	slices.Sort(ids)
+	// The logs of neighbours share a batch, because their recent records share blocks.
+	startOf := func(id uint64) []byte {
+		r, _ := s.Region(id)
+		return r.State.Region.StartKey
+	}
+	slices.SortFunc(ids, func(a, b uint64) int {
+		return cmp.Or(bytes.Compare(startOf(a), startOf(b)), cmp.Compare(a, b))
+	})
+	const mostGroups = 64
+	groups := slices.Collect(slices.Chunk(ids, len(ids)/mostGroups+1))
 	finder := s.RegionFinder()
 	ph := progress.Begin(s.FS, "reading the rows of the raft logs").Items(len(ids), "regions")
 	defer ph.End()
-	err = s.InOrder(len(ids), func(i int, then fsys.Then) error {
+	err = s.InOrder(len(groups), func(i int, then fsys.Then) error {
 		v := verifier{store: s, finder: finder, times: times, safePoint: safePoint,
 			values: map[string]uint32{}, raw: map[string][][]byte{}, doubted: map[uint64]bool{}}
-		runs := h.Runs[ids[i]]
-		err := v.readLog(ids[i], runs[len(runs)-1])
+		for _, id := range groups[i] {
+			runs := h.Runs[id]
+			if err := cmp.Or(v.readLog(id, runs[len(runs)-1]), ph.Did(1)); err != nil {
+				return err
+			}
+		}
+		err := v.verifyBatch()
 		then.Do(func() {
 			for id := range v.doubted {
 				doubted = append(doubted, id)
 			}
 		})
-		return cmp.Or(err, ph.Did(1))
+		return err
 	})
 	if err != nil {
 		return nil, err
@@ -66,7 +80,7 @@ func (l *Logs) Verify(safePoint mvcc.TS) (doubted []uint64, err error) {
 	return slices.Compact(doubted), verifyLocks(s, finder)
 }
 
-// verifier verifies the records of one log. It gathers them in batches, so that it can look them
+// verifier verifies the records of some logs. It gathers them in batches, so that it can look them
 // up in the order of their keys.
 type verifier struct {
 	store     *scan.Store
@@ -106,7 +120,7 @@ func contentOf(w mvcc.Write) versionContent {
 	return versionContent{w.Type, w.StartTS, crc32.ChecksumIEEE(w.ShortValue)}
 }
 
-// readLog verifies the applied entries of a run.
+// readLog adds the applied entries of a run to the batch, and verifies each full batch.
 func (v *verifier) readLog(region uint64, run raftlog.Run) error {
 	last := run.Last
 	if r, ok := v.store.Region(region); ok && r.Live() && r.Apply != nil {
@@ -128,7 +142,7 @@ func (v *verifier) readLog(region uint64, run raftlog.Run) error {
 			return cmp.Or(lookUpErr, err)
 		}
 	}
-	return v.verifyBatch()
+	return nil
 }
 
 // add adds the records of one command to the batch. Restorer.Add tells RawKV by the same rule.
