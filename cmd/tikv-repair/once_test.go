@@ -127,3 +127,10 @@ func TestPreviousRowsAreReadOnce(t *testing.T) {
 		}
 	}
 }
+
+// TestOutagesWithFences plays outages in which SSTs that a rewind skips have a gc_fence.
+func TestOutagesWithFences(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("fence:1-", fixtures.Sample(6, 60)))
+	simulatePinned(t, "young:nolull:fence:27/2,3,4")
+}

@@ -38,6 +38,8 @@ type age struct {
 	valuesFirst bool
 	// counterSeed, unless 0, makes the first hot row a counter: see counter.go.
 	counterSeed uint64
+	// hasFences: old versions get a gc_fence; see laterollback.go.
+	hasFences bool
 	// ddl is what has happened to the table of the first hot row.
 	ddl ddlState
 	// caps is the value of all caps of the program, so that few rows reach them; 0: their own.

@@ -83,6 +83,9 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 	l := &life{origin: o, t: t, Rand: r, age: a, history: maps.Clone(o.rows), now: o.end,
 		safePoint: o.safePoint, oldPD: o.hasPD && oneIn(r, 5),
 		pace: choose(r, []time.Duration{20 * time.Millisecond, 20 * time.Second})}
+	if a.hasFences {
+		l.now = mvcc.FromTime(l.now.Time().Add(daysSinceFixture), false)
+	}
 	if !a.hasLedger || !l.chooseLedger() {
 		l.chooseRows()
 	}
@@ -96,7 +99,7 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 	compactsLogs := oneIn(r, 2)
 	steps := 8 + r.IntN(16)
 	for step := range steps {
-		l.transact(l.drawWrites())
+		l.transact(l.withOldRow(l.drawWrites()))
 		if drops && l.hasSchema && step == steps/4 {
 			l.dropTable()
 		}
@@ -250,6 +253,7 @@ func (l *life) transact(writes []rowWrite) {
 		l.logOf(w.row).write(commit,
 			change{scan.CFWrite, []byte(writeSlot(w.row, commit).key), versions[i].Append(nil)},
 			change{scan.CFLock, []byte(w.row), nil})
+		l.rollBackLate(w.row, commit)
 		l.history.add(w.row, version{commit: commit, start: start, deleted: w.value == "",
 			value: w.value})
 	}
@@ -263,6 +267,9 @@ func (l *life) drawStores() {
 	}
 	for i := range l.dirs {
 		s := storeLife{downAt: mvcc.MaxTS, layout: layout(l.IntN(3)), seed: l.Uint64()}
+		if l.age.hasFences && s.layout == flushed {
+			s.layout = compacted
+		}
 		if i == down {
 			s.downAt = choose(l.Rand, l.commits) - mvcc.TS(l.IntN(2))
 		}

@@ -222,4 +222,7 @@ func (l *life) settle(s store, own storeLife) {
 		now = collected
 	}
 	s.look(func(o *scan.Store) { s.flushAt(now, o.DB, level, o.DB.Names()...) })
+	if l.age.hasFences {
+		s.look(func(o *scan.Store) { s.separateOldVersions(o.DB, l.end, now) })
+	}
 }

@@ -105,6 +105,8 @@ type Seeds struct {
 	Variant Variant
 	// Hot: one row has very many versions. See counter.go.
 	Hot bool
+	// Fence: old versions get a gc_fence. See laterollback.go.
+	Fence bool
 	// NoLull: no life ends with a lull, or with a quietEnd.
 	NoLull bool
 	// Young: no cluster is old.
@@ -168,6 +170,7 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	if isPartial {
 		a.hasLastID, from = true, []string{wideFixture}
 	}
+	a.hasFences = s.Fence
 	if s.Hot {
 		a.counterSeed = seed + 1
 	}
@@ -212,6 +215,9 @@ func (s Seeds) String() string {
 	if s.Hot {
 		text = hotPrefix + text
 	}
+	if s.Fence {
+		text = fencePrefix + text
+	}
 	if s.NoLull {
 		text = noLullPrefix + text
 	}
@@ -235,8 +241,8 @@ func (s Seeds) String() string {
 }
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
-// Before that may come, in this order: "large:", "young:" or "noddl:", "nolull:", "hot:", and a
-// Variant.
+// Before that may come, in this order: "large:", "young:" or "noddl:", "nolull:", "fence:", "hot:",
+// and a Variant.
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Large = strings.CutPrefix(text, largePrefix)
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
@@ -244,6 +250,7 @@ func ParseSeeds(text string) (s Seeds, err error) {
 		text, s.NoDDL = strings.CutPrefix(text, noDDLPrefix)
 	}
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
+	text, s.Fence = strings.CutPrefix(text, fencePrefix)
 	text, s.Hot = strings.CutPrefix(text, hotPrefix)
 	for _, v := range []Variant{pasting, badLinks, serving, weighing, flaky, reading, tired,
 		shared, quick} {
@@ -348,6 +355,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Variant: o.variant,
 		NoLull: !o.life.endsWithLull(), Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL}
 	replayed.Hot, replayed.Large = o.life.age.counterSeed != 0, o.life.age.largeRows
+	replayed.Fence = o.life.age.hasFences
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 
