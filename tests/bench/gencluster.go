@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -39,9 +40,12 @@ const (
 
 // clusterSize says how large a generated cluster is.
 type clusterSize struct {
-	regions, rows int           // rows of each region
-	peers, stores int           // of each region, and those of them that are generated
-	idle          time.Duration // between the load and the updates
+	regions, rows int // rows of each region
+	peers, stores int // of each region, and those of them that are generated
+	// activeRows of a region take the place of all its rows in the updates and in the share of the
+	// raft logs; 0: all. So a cluster can have more rows that are merely idle.
+	activeRows int
+	idle       time.Duration // between the load and the updates
 }
 
 // history writes what happens in a cluster.
@@ -111,7 +115,8 @@ func (h *history) into(program string, stores []string, write func()) (err error
 
 // load writes all rows, and leaves all regions idle.
 func (h *history) load() {
-	old := h.rows * 4 / 5
+	active := cmp.Or(h.activeRows, h.rows)
+	old := h.rows - active + active*4/5
 	h.begin(uint64(raftstate.InitLogIndex + 2*old))
 	for region := range h.regions { // the raft logs of these rows are purged
 		for row := range old {
@@ -147,7 +152,7 @@ func (h *history) updateSome() {
 	h.step('f', nil)
 	rng := rand.New(h.rng)
 	for range updates {
-		h.update(rng.IntN(busyRegions), rng.IntN(h.rows))
+		h.update(rng.IntN(busyRegions), rng.IntN(cmp.Or(h.activeRows, h.rows)))
 	}
 }
 

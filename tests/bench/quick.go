@@ -28,17 +28,17 @@ const (
 )
 
 // quick counts the bytes of SSTs that recover --quick reads after lost stores. Three clusters have
-// the same updates. The second has ten times the idle rows, and the third ten times the regions.
-// It fails if the reads grow with the idle rows.
+// the same logs, and updates of the same keys. The second has ten times the idle rows, and the
+// third ten times the regions. It fails if the reads grow with the idle rows.
 func (b *runner) quick(s shape, _ float64) (failed error) {
 	small := clusterSize{regions: clusterRegions, rows: quickRows, peers: quickPeers,
-		stores: 2, idle: 48 * time.Hour}
+		stores: 2, activeRows: quickRows, idle: 48 * time.Hour}
 	sizes := [...]clusterSize{small, small, small}
 	sizes[1].rows *= grownBy
 	sizes[2].regions *= grownBy
 	var dirs [len(sizes)]string
 	for i, size := range sizes {
-		dirs[i] = filepath.Join(b.dir, fmt.Sprintf("%s-%dx%d", s.name, size.regions, size.rows))
+		dirs[i] = filepath.Join(b.dir, fmt.Sprintf("%s-%d-%d", s.name, size.regions, size.rows))
 		if _, err := b.generateCluster(dirs[i], size); err != nil {
 			return err
 		}
