@@ -51,7 +51,8 @@ func (s *Store) hashBeforeEdit(replaced []uint64) *movedRecords {
 		return nil
 	}
 	// After the edit, the same applied index may stand for other entries.
-	if sums.applied = nil; sums.Len() == 0 {
+	sums.applied = nil
+	if sums.Len() == 0 {
 		return nil
 	}
 	m := newMovedRecords(s.RegionFinder(), sums.isOld)

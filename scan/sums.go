@@ -195,6 +195,9 @@ func (m *Sums) forget(c changedRows) {
 func (s *Store) trackSums() {
 	m := s.options.Sums
 	m.seen = s.viewPosition()
+	if s.held != nil { // its views pass sums on, so they need the same border
+		m.At = 0
+	}
 	if m.known == nil && s.DB != nil {
 		m.known = map[replicaRange]knownSum{}
 		m.useRule(s, m.Rule)

@@ -44,7 +44,8 @@ func (o oldTable) rewind(t *testing.T, command string) (read, size int64) {
 		if write.HasShortValue = o.bytes < 256; write.HasShortValue {
 			write.ShortValue = value
 		} else {
-			part.Values = append(part.Values, many.Record{Key: mvcc.DataKey(key, old), Value: value})
+			part.Values = append(part.Values,
+				many.Record{Key: mvcc.DataKey(key, old), Value: value})
 		}
 		part.Ingested = o.ingested
 		part.Writes = append(part.Writes,
@@ -105,7 +106,8 @@ func TestRewindReadsOldRowsOnce(t *testing.T) {
 		o.rows *= 2
 		read, size := o.rewind(t, c.command)
 		passes := float64(read-fewRead) / float64(size-fewSize)
-		if t.Logf("%s, %s: %.3f passes", c.name, c.command, passes); passes > c.most {
+		t.Logf("%s, %s: %.3f passes", c.name, c.command, passes)
+		if passes > c.most {
 			t.Errorf("%s, %s: %.3f passes, want at most %v", c.name, c.command, passes, c.most)
 		}
 	}

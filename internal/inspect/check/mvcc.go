@@ -204,7 +204,7 @@ func (w *shard) checkLongValue(start mvcc.TS) {
 	value, ok := w.readValue(scan.CFDefault, w.defaults)
 	for _, needed := range w.needed {
 		if ok && matches(needed) {
-			w.sum.add(needed.sum, ^start, value) // inverted, so that it hashes unlike a write record
+			w.sum.add(needed.sum, ^start, value) // inverted, to hash unlike a write record
 		}
 	}
 	w.needed = slices.DeleteFunc(w.needed, matches)
