@@ -15,6 +15,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/jsonlines"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
@@ -80,7 +82,18 @@ func (p *Plan) WithPart(store uint64) (*Plan, error) {
 	}
 	needsAll := store == AllStores || p.HasRows || slices.ContainsFunc(p.AllQuestions(),
 		report.AskRowsAfter.Is)
-	return decode(p.source, &lineReader{isOutline: !needsAll, partOf: store})
+	withPart, err := decode(p.source, &lineReader{isOutline: !needsAll, partOf: store})
+	if err != nil {
+		return nil, p.refuseLine(err)
+	}
+	return withPart, nil
+}
+
+// refuseLine explains an error in a line that the outline p has passed over. Its hash is right, so
+// another release has written that line.
+func (p *Plan) refuseLine(err error) error {
+	return &errs.Error{Class: errs.ErrPlanMismatch, Op: "read plan " + p.PlanID, Err: err,
+		Advice: hint.Words("use tikv-repair " + p.Tool + ", which made the plan")}
 }
 
 // AllRegions yields Regions, also those that an outline lacks.
@@ -93,7 +106,7 @@ func (p *Plan) AllRegions() iter.Seq2[*RegionPlan, error] {
 		}
 		r := &lineReader{isOutline: true, yield: yield}
 		if err := withText(p.source, r.read); err != nil && err != errEnough {
-			yield(nil, fmt.Errorf("read the regions of plan %s: %w", p.PlanID, err))
+			yield(nil, p.refuseLine(err))
 		}
 	}
 }

@@ -3,12 +3,14 @@ package plan
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
@@ -175,6 +177,22 @@ func TestOutlineWithPart(t *testing.T) {
 		if all, err := o.WithPart(AllStores); err != nil || jsonOf(all) != jsonOf(p) {
 			t.Errorf("%s, %v", jsonOf(all), err)
 		}
+	}
+}
+
+// A field of a later release is refused when its line is decoded.
+func TestUnknownFieldInAPart(t *testing.T) {
+	p := sample(3)
+	p.Hash, p.AfterRepair = "", nil // the outline then decodes no region
+	file := bytes.ReplaceAll(encode(t, p), []byte(`"region_id":6,`), []byte(`"weather":"rain",`))
+	hash := hashOf(bytes.Split(file, []byte("\n"))...)
+	o, err := DecodeOutline(bytes.Replace(file, hashMember(""), hashMember(hash), 1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = o.WithPart(2)
+	if !errors.Is(err, errs.ErrPlanMismatch) || !strings.Contains(err.Error(), "weather") {
+		t.Error(err)
 	}
 }
 

@@ -2,8 +2,10 @@ package repair
 
 import (
 	"context"
+	"errors"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -61,6 +63,9 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 	}
 	// The earlier plan must have exactly the given stores.
 	p, err := agent.StoredPlan(ctx, d.stores[i], d.stores[i].earlier.PlanID)
+	if errors.Is(err, errs.ErrCorrupt) { // like a repair whose undo files were discarded
+		return nil
+	}
 	if err != nil {
 		return err
 	}

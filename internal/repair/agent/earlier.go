@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -107,10 +108,14 @@ func (a *agent) storedPlan(_ context.Context, id string) (packed []byte, _ error
 		return nil, err
 	}
 	var f backupFile
-	if err := tx.PlanWithLists(&f); err != nil {
-		return nil, err
+	var p *plan.Plan
+	if err = tx.PlanWithLists(&f); err == nil {
+		p, err = f.outlineIn(tx)
 	}
-	p, err := f.outlineIn(tx)
+	if errors.Is(err, errs.ErrCorrupt) { // status and undo need only the header, which is intact
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read plan", Path: tx.Backup(),
+			Reason: errs.Reason(err), Advice: hint.Say("`undo DIR…`, and repeat this command")}
+	}
 	if err != nil {
 		return nil, err
 	}
