@@ -372,6 +372,7 @@ func TestSeedsOfTiredOperators(t *testing.T) {
 		"a snapshot brings cured damage back":            "young:nolull:tired:7/1,3",
 		"a snapshot takes the joined rows away":          "young:tired:13001170",
 		"a snapshot returns after uneven GC":             "young:tired:13001070/1",
+		"a snapshot returns a stale, faulty replica":     "young:nolull:tired:99/2,4",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

@@ -66,12 +66,17 @@ func (c *recommender) wouldRepeatChangeNothing(repairID string) bool {
 		c.planner.Examine(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed,
 			PD: withPD.pdEvidence, Quick: quick})
 		r := c.planner.Plan(last.Failed, choice.RecoverFlags{Kind: choice.KeepAll})
-		if r.Err != nil || r.Plan == nil || r.Plan.Busy() > 0 {
+		hasEnded := r.Err == nil ||
+			len(r.Refusals) > 0 && !r.Fails() && !slices.ContainsFunc(r.Refusals, mayLeadToChange)
+		if !hasEnded || r.Plan == nil || r.Plan.Busy() > 0 {
 			return false
 		}
 	}
 	return true
 }
+
+// mayLeadToChange is false for a refusal about a record that each repair leaves as it is.
+func mayLeadToChange(r problem.Record) bool { return r.Name != new(problem.TimestampOrder).Name() }
 
 // nextForUnrepaired advises to repeat the repair on all stores. The unrepaired store may have the
 // only replica of a region, so to give it up is never the first choice.
