@@ -154,7 +154,8 @@ func (c *cluster) mayDoubt(o operator, l *plan.Losses) bool {
 	hasRow := func(r plan.LossRange) bool {
 		return r.Fate == named.Fate && strings.HasPrefix(o.disputed.key, string(r.Start))
 	}
-	if named.Fate != plan.FatePossible || named.Rows != 1 || !slices.ContainsFunc(l.Ranges, hasRow) {
+	if named.Fate != plan.FatePossible || named.Rows != 1 ||
+		!slices.ContainsFunc(l.Ranges, hasRow) {
 		return false
 	}
 	return o.winners != nil || o.forced != nil ||

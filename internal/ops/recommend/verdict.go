@@ -98,9 +98,9 @@ type recommender struct {
 	noData     *problem.NoData // nil if a store has data, or may have
 
 	// From the dry runs. A run plans at most one of recover, mend and tombstone.
-	diagnosis          // the missing stores, and the planned recover
-	mending      *mendCommand
-	deletion *tombstoneCommand
+	diagnosis // the missing stores, and the planned recover
+	mending   *mendCommand
+	deletion  *tombstoneCommand
 }
 
 // Decide returns the verdict on some facts, and does not change them. It fails only if a dry run

@@ -30,7 +30,8 @@ func (c *simCluster) report(toTS mvcc.TS) (in report.Input) {
 		in.Stores = append(in.Stores, &report.StoreReport{ClusterID: 1, StoreID: s.id,
 			Engine:     report.EngineV1,
 			APIVersion: "V1", ToTS: toTS, MaxID: c.nextID, SafePoint: 1,
-			Fingerprint: simPrint(s.id, 0), FailedBefore: s.failed, Logs: logs, LogCommits: commits})
+			Fingerprint: simPrint(s.id, 0), FailedBefore: s.failed, Logs: logs,
+			LogCommits: commits})
 		for _, p := range s.peers {
 			in.AddPeer(p.report())
 		}

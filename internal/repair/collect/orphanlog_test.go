@@ -22,7 +22,8 @@ func TestLogWithoutRecordHasItsCommitIndex(t *testing.T) {
 	}
 	defer s.Close()
 	o := s.DB.NewOverlay()
-	for _, key := range [][]byte{raftstate.RegionStateKey(region), raftstate.ApplyStateKey(region)} {
+	records := [][]byte{raftstate.RegionStateKey(region), raftstate.ApplyStateKey(region)}
+	for _, key := range records {
 		if err := o.Add(scan.CFRaft, ikey.KindDelete, key, nil); err != nil {
 			t.Fatal(err)
 		}

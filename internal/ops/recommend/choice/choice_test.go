@@ -66,7 +66,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 7, Action: "ADD INDEX"}}}
 	restore := &problem.JobAtT{Jobs: []tidb.Job{{Kind: tidb.JobRestore}}}
 	for name, c := range map[string]struct {
-		dryRun         func(RecoverFlags) DryRun
+		dryRun           func(RecoverFlags) DryRun
 		ifUnsure, ifTorn string
 		saysIfUnsure     string
 	}{
@@ -117,7 +117,7 @@ func TestKinds(t *testing.T) {
 		want []Kind
 	}{
 		"no lag":              {Facts{Plain: planned(report.Consistency{})}, []Kind{KeepAll}},
-		"no dry run":       {Facts{Plain: UnknownOutcome()}, []Kind{KeepAll}},
+		"no dry run":          {Facts{Plain: UnknownOutcome()}, []Kind{KeepAll}},
 		"only torn":           {Facts{Plain: sound}, []Kind{KeepAll, Consistent}},
 		"and repaired before": {Facts{Plain: sound, Repaired: true}, []Kind{KeepAll}},
 		"an old suspicion":    {Facts{Plain: suspected}, []Kind{Earlier, KeepAll}},

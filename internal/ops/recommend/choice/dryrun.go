@@ -25,7 +25,7 @@ type DryRun struct {
 	// Refusals are the problems that the operator would have to settle.
 	Refusals []problem.Record
 	// Announced has one of the Refusals for each name, as the command's preview groups them.
-	Announced     []problem.Record
+	Announced []problem.Record
 	// Forecast says how long the command would read, with and without --quick.
 	Forecast repair.Forecast
 	// MetDamage: a dry run with --quick has met damage, and so has begun to read all data.

@@ -20,7 +20,7 @@ type JSON struct {
 	Refusals   []problem.Record    `json:"refusals"`
 	// IsComplete is false if the command may refuse for more reasons than Refusals.
 	IsComplete bool   `json:"rehearsed"`
-	Failure   string `json:"failure,omitempty"`
+	Failure    string `json:"failure,omitempty"`
 }
 
 // Describe returns the choices for --json. command returns the command line of one.
