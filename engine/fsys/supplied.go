@@ -39,19 +39,6 @@ type readCloser struct {
 	io.Closer
 }
 
-// OpenLimited is OpenText for a file of at most limit bytes. It refuses a larger file at
-// once. The reader fails if a pipe or a compressed file gives more.
-func OpenLimited(fs FS, name string, limit int64) (io.ReadCloser, error) {
-	if _, err := statSupplied(fs, name, limit); err != nil {
-		return nil, err
-	}
-	f, err := OpenText(fs, name)
-	if err != nil {
-		return nil, err
-	}
-	return readCloser{newLimitedReader(f, name, limit), f}, nil
-}
-
 const gzipMagic = "\x1f\x8b\x08"
 
 // DecodeText returns the text in from as OpenText does.
