@@ -67,6 +67,13 @@ func newBankWithOldRows(t *testing.T, l layout, table int64) *cluster {
 		check(t, txn.Set(row(table, perTable+handle), value))
 	}
 	check(t, txn.Commit(c.Context()))
+	// An idle region keeps its last entries, and --quick reads the rows that these commit.
+	for handle := range int64(30) {
+		txn, err := c.bank.Begin()
+		check(t, err)
+		check(t, txn.Set(row(table, perTable+500+handle), []byte("later")))
+		check(t, txn.Commit(c.Context()))
+	}
 	logs, _ := filepath.Glob(c.path("store0", theRaftLog))
 	c.await("the raft log of the old rows is deleted", func() bool {
 		_, err := os.Stat(slices.Max(logs))
