@@ -201,10 +201,11 @@ func (r *run) awaitEffect(ctx context.Context, s restart.Step) error {
 		}
 		fallthrough
 	case restart.KindComplete:
-		// PD lists a destroyed peer as lagging. So wait for lagging replicas only if no later step
-		// removes such peers.
-		removesLater := restart.Has(r.saved.Steps[r.saved.Done+1:], restart.KindReplace)
-		return r.wait(ctx, r.untilReplicated(!removesLater))
+		// A destroyed peer never catches up, and a destroyed learner never becomes a voter. So the
+		// step that removes them does the waiting.
+		if !restart.Has(r.saved.Steps[r.saved.Done+1:], restart.KindReplace) {
+			return r.wait(ctx, r.untilReplicated())
+		}
 	}
 	return nil
 }

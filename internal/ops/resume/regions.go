@@ -86,10 +86,8 @@ func (s regionSample) String() string {
 	return humanize.AndMore(humanize.Regions(s.ids), s.count-len(s.ids))
 }
 
-// untilReplicated returns the condition that all regions have their voters. If awaitLagging is
-// true, it also waits until no replica lags. The caller passes false while destroyed peers have yet
-// to be removed: PD lists them as lagging, and they never catch up.
-func (r *run) untilReplicated(awaitLagging bool) waitCondition {
+// untilReplicated returns the condition that all regions have their voters, and none lags.
+func (r *run) untilReplicated() waitCondition {
 	var stores []pdclient.Store
 	var short, lagging regionSample
 	var rules pdstate.RuleSet
@@ -106,9 +104,6 @@ func (r *run) untilReplicated(awaitLagging bool) waitCondition {
 				}
 			}
 			short, lagging, err = r.findIncompleteRegions(ctx, rules)
-			if !awaitLagging {
-				lagging = regionSample{}
-			}
 			return short.count + lagging.count, err
 		},
 		explain: func() string {

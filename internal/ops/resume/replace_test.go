@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
+	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 )
 
@@ -38,5 +39,27 @@ func TestDestroyedPeerIsRemovedUntilItIsGone(t *testing.T) {
 	}
 	if removals != 3 {
 		t.Errorf("%d removals, want 3", removals)
+	}
+}
+
+// The destroyed peer is a learner, so its region lacks a voter until PD has replaced that peer.
+func TestDestroyedLearnerIsRemovedBeforeTheWait(t *testing.T) {
+	f := newFake(t)
+	f.regions = cover(1)
+	region := &f.regions[0]
+	region.Peers = append(region.Peers, pdclient.Peer{ID: 70, Store: 2, Role: "Learner"})
+	f.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == "POST" {
+			region.Peers[1] = pdclient.Peer{ID: 71, Store: 2, Role: "Voter"}
+		}
+		fmt.Fprintf(w, `{"id":1,"peers":[{"id":%d,"store_id":2}]}`, region.Peers[1].ID)
+	})
+	f.saved.MaxReplicas, f.saved.Done = 2, 1
+	f.saved.Steps = append(f.saved.Steps, restart.Step{Kind: restart.KindComplete},
+		restart.Step{Kind: restart.KindReplace,
+			Peers:    []restart.DestroyedPeer{{Region: 1, Store: 2, Peer: 70}},
+			Requests: []pdstate.Request{{Method: "POST", Path: "operators", Body: "{}"}}})
+	if err := f.doSteps(t.Context()); err != nil || f.slept >= replicaStall {
+		t.Errorf("%v, after %s: %s", err, f.slept, &f.said)
 	}
 }

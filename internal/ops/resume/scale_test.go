@@ -260,8 +260,8 @@ func TestManyRegions(t *testing.T) {
 			t.Error("a destroyed peer has no id")
 		}
 	}
-	// All regions are read five times: those that PD remembers, the leaders, and three polls.
-	if pages := 5 * ((c.n + 1023) / 1024); c.pages != pages || c.requests > pages+c.n/500+80 ||
+	// All regions are read four times: those that PD remembers, the leaders, and two polls.
+	if pages := 4 * ((c.n + 1023) / 1024); c.pages != pages || c.requests > pages+c.n/500+80 ||
 		c.largest > 1<<20 || c.rulesChanged != c.n/10 || res.Changed.Unread {
 		t.Errorf("%d pages, %d rules changed, %+v", c.pages, c.rulesChanged, res.Changed.Settings)
 	}

@@ -63,7 +63,7 @@ func TestLostTiFlashCausesNoWait(t *testing.T) {
 		}))
 		t.Cleanup(server.Close)
 		f.pd, _ = pdclient.New(fsys.NewOS(), pdclient.Options{URL: server.URL})
-		if left, err := f.untilReplicated(true).check(t.Context()); left != c.left || err != nil {
+		if left, err := f.untilReplicated().check(t.Context()); left != c.left || err != nil {
 			t.Errorf("%s: %d left, want %d: %v", name, left, c.left, err)
 		}
 	}

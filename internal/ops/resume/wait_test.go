@@ -82,7 +82,7 @@ func TestWaitsExplain(t *testing.T) {
 		return all
 	}
 	leaders := func(f *fake) waitCondition { return f.untilAllKeysHaveLeaders() }
-	replicas := func(f *fake) waitCondition { return f.untilReplicated(true) }
+	replicas := func(f *fake) waitCondition { return f.untilReplicated() }
 	for _, c := range []struct {
 		wait    func(*fake) waitCondition
 		stores  string
@@ -103,12 +103,12 @@ func TestWaitsExplain(t *testing.T) {
 			"a replica lags in region 4. PD gets no heartbeats from store 2", true},
 		{func(f *fake) waitCondition {
 			f.saved.MaxReplicas = 3
-			return f.untilReplicated(true)
+			return f.untilReplicated()
 		}, up, cover(9),
 			"missing in regions 1, 2, 3, 4, 5 and 4 more", true},
 		{func(f *fake) waitCondition {
 			f.missing = cover(1)
-			return f.untilReplicated(true)
+			return f.untilReplicated()
 		}, up, cover(9),
 			"missing in region 1.", true},
 		{func(f *fake) waitCondition { return f.untilTombstones([]uint64{5}) },
@@ -153,7 +153,7 @@ func TestReplicasOfTiFlash(t *testing.T) {
 	f.regions, f.saved.TiFlash, f.saved.MaxReplicas = cover(2500), []uint64{9}, 1
 	x := &f.regions[2000]
 	x.Peers, x.Pending = append(x.Peers, flash), []pdclient.Peer{flash}
-	if left, err := f.untilReplicated(true).check(t.Context()); left != 0 || err != nil ||
+	if left, err := f.untilReplicated().check(t.Context()); left != 0 || err != nil ||
 		f.pages != 3 {
 		t.Errorf("%d left after %d pages, %v", left, f.pages, err)
 	}
