@@ -1,24 +1,32 @@
 package scan
 
 import (
-	"strings"
+	"path"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // ListedBytes estimates DataBytes from the sizes of files, without opening the store. It passes
 // over those that it cannot see.
-func ListedBytes(fs fsys.FS, dataDir string) (n int64) {
+func ListedBytes(fs fsys.FS, dataDir string) int64 {
 	db := fs.PathJoin(dataDir, "db")
-	for _, dir := range []string{db, fs.PathJoin(db, "titandb")} {
-		names, _ := fs.List(dir)
-		for _, name := range names {
-			if !strings.HasSuffix(name, ".sst") && !strings.HasSuffix(name, ".blob") {
-				continue
-			}
-			if info, err := fs.Stat(fs.PathJoin(dir, name)); err == nil {
-				n += info.Size()
-			}
+	return listedBytes(fs, db, ".sst") + listedBytes(fs, fs.PathJoin(db, "titandb"), ".blob")
+}
+
+// RaftBytes estimates the size of the raft logs from the sizes of their files.
+func (s *Store) RaftBytes() int64 {
+	return listedBytes(s.FS, s.Layout.RaftDir, ".raftlog", ".rewrite", ".sst", ".log")
+}
+
+func listedBytes(fs fsys.FS, dir string, extensions ...string) (n int64) {
+	names, _ := fs.List(dir)
+	for _, name := range names {
+		if !slices.Contains(extensions, path.Ext(name)) {
+			continue
+		}
+		if info, err := fs.Stat(fs.PathJoin(dir, name)); err == nil {
+			n += info.Size()
 		}
 	}
 	return n

@@ -17,7 +17,8 @@ type Forecast struct {
 
 // The assumed rates, in bytes a second. Nothing can be measured before the reading has begun.
 const (
-	threadRate = 150 << 20 // to decompress and check SSTs
+	// To decompress and check SSTs. A thread does 180 MB of short rows, or 590 MB of long ones.
+	threadRate = 300 << 20
 	diskRate   = 500 << 20 // each store has a disk of its own
 )
 
@@ -83,8 +84,9 @@ func ForecastOf(hosts map[string][]agent.Load) (f Forecast) {
 		for _, l := range stores {
 			f.Bytes += l.All
 		}
-		f.All = max(f.All, readTime(stores, func(l agent.Load) int64 { return l.All }))
-		f.Quick = max(f.Quick, readTime(stores, func(l agent.Load) int64 { return l.Quick }))
+		f.All = max(f.All, readTime(stores, func(l agent.Load) int64 { return l.All + l.Logs }))
+		f.Quick = max(f.Quick,
+			readTime(stores, func(l agent.Load) int64 { return l.Quick + l.Logs }))
 	}
 	return f
 }

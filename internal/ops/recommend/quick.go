@@ -2,7 +2,6 @@ package recommend
 
 import (
 	"slices"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -54,8 +53,8 @@ func (c *recommender) adviseQuick() (risk, slower hint.Message) {
 	if !c.advisesQuick() {
 		return nil, nil
 	}
-	const readingLogs = time.Minute // the forecast counts only SSTs and blob files
-	quick := humanize.RoughDuration(c.recovery.Forecast.Quick + readingLogs)
+	forecast := c.recovery.Forecast
+	quick := humanize.RoughDuration(forecast.Quick)
 	if c.hasReadAll() {
 		return hint.Say("check has read all data, and has found no damage. With --quick, the "+
 			"command does not repeat that, and takes %s", quick), nil
@@ -66,7 +65,7 @@ func (c *recommender) adviseQuick() (risk, slower hint.Message) {
 	return hint.Say("with --quick, the command takes %s, and %s. status says how to read "+
 			"them later", quick, leftOut),
 		hint.Say("or without --quick: read the SSTs first, in %s",
-			humanize.RoughDuration(c.ReadTime+readingLogs))
+			humanize.RoughDuration(max(c.ReadTime, forecast.All)))
 }
 
 // listRereads returns the steps after a repair with --quick that this check has done.

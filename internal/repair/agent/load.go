@@ -15,6 +15,8 @@ import (
 // predicts a duration from it. Computing it reads no old rows.
 type Load struct {
 	All, Quick int64 // bytes, without and with Job.Quick
+	// Logs is the work on the logs and the regions, in bytes. It comes on top of both.
+	Logs int64
 	// Passed is the part of All that the command `check` has read already. Its dry run of a
 	// repair does not read that part again.
 	Passed   int64
@@ -35,6 +37,8 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 		return Load{}
 	}
 	l := Load{All: s.DataBytes(), Threads: threads}
+	const passes = 3 // the opening, the report, and the lookup of the logged records
+	l.Logs = passes * (s.RaftBytes() + s.LogBytes() + regionWork(s))
 	survives := func(p raftstate.Peer) bool { return !slices.Contains(j.Failed, p.StoreID) }
 	for i := range s.Regions {
 		if r := &s.Regions[i]; r.Live() {
