@@ -237,10 +237,11 @@ func (p *person) repairAtOnce() screen {
 
 var printedCommand = regexp.MustCompile(`(?m)^ +tikv-repair ((?:[^\n;]|\\\n)*)`)
 
-// askStatus returns the first command that status prints.
+// askStatus returns the first command that status prints under "Next".
 func (p *person) askStatus() []string {
 	s := p.run(append([]string{"status"}, p.dirs()...)...)
-	found := printedCommand.FindStringSubmatch(s.stdout)
+	_, next, _ := strings.Cut("\n"+s.stdout, "\nNext")
+	found := printedCommand.FindStringSubmatch(next)
 	if found == nil {
 		p.find(noEnd, "status prints no command")
 		return []string{"check"}
