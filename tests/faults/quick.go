@@ -35,6 +35,9 @@ const (
 var valuesDestroyed = newExcuse("values-destroyed",
 	"without the schema, a row that GC has left without its value looks damaged")
 
+var valuesCollected = newExcuse("values-collected",
+	"T is below the safe point, and only a full repair looks for the values that GC has taken")
+
 // twin returns another operator, who has a copy of the cluster as the outage has left it.
 func (p *person) twin() *person {
 	s := *p.site
@@ -86,8 +89,11 @@ func (p *person) workQuickly() ending {
 	}
 	isNamed := p.runDeferredChecks()
 	hasReadAll := strings.Contains(p.story.String(), "reading all files")
+	isBelowSafePoint := v.at < p.life.safePoint ||
+		strings.Contains(p.story.String(), "--force=safe-point-above-t")
 	if (isNamed || hasReadAll) && p.undamaged() &&
-		!p.excuses(valuesDestroyed, p.life.age.halfDestroyed && p.life.dropped != 0) {
+		!p.excuses(valuesDestroyed, p.life.age.halfDestroyed && p.life.dropped != 0) &&
+		!p.excuses(valuesCollected, !isNamed && p.life.age.valuesFirst && isBelowSafePoint) {
 		p.find(falseAlarm, "without a fault, --quick reads all (%t), or a deferred check fails (%t)",
 			hasReadAll, isNamed)
 	}
