@@ -73,7 +73,9 @@ func TestStatusListsEachStepOfResume(t *testing.T) {
 			t.Errorf("status omits %q:\n%s", step[1], out)
 		}
 	}
-	p.want(0, regexp.MustCompile(`discard --tiup prod --plan-id \S+`).FindString(out))
+	discard := regexp.MustCompile(`discard --tiup prod --plan-id \S+`).FindString(out)
+	p.want(1, discard, "old-data-unread")
+	p.want(0, discard+" --force=old-data-unread")
 	out, _ = p.want(0, "status", `{"max-replicas":3}`)
 	if strings.Contains(out, reenter) || strings.Contains(out, backUp) {
 		t.Error("discard has not closed the steps:", out)

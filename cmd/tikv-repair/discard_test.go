@@ -158,7 +158,7 @@ func TestDiscardInServiceClosesTheRepair(t *testing.T) {
 		disk := repairedDisk(t, "multi5-lost3", append([]string{recoverSurvivors}, early...)...)
 		playStart(t, disk, twoStores)
 		wantOn(t, disk, 0, "status"+twoStores, "Data loss", "tikv-repair discard", "in service")
-		wantOn(t, disk, 0, "discard --yes"+twoStores)
+		wantOn(t, disk, 0, "discard --yes --force=old-data-unread"+twoStores)
 		out := wantOn(t, disk, 0, "status"+twoStores, "Data loss of the closed repair", "possible")
 		if strings.Contains(out, "tikv-repair resume") ||
 			strings.Contains(out, "tikv-repair discard") {

@@ -105,7 +105,7 @@ func TestTiupHostsReturnAfterResume(t *testing.T) {
 		return strings.Replace(meta[:strings.Index(meta, "  - {host: h2")], ", {host: h3}", "", 1)
 	})
 	wantSteps("status")
-	p.want(0, "discard")
+	p.want(0, "discard --force=old-data-unread")
 	wantSteps("status")
 	p.empty(lost...)
 	p.want(0, "status")
