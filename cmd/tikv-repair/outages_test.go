@@ -405,13 +405,15 @@ func TestSeedsOfExcuses(t *testing.T) {
 
 func TestSeedsOfQuickRepairs(t *testing.T) {
 	for name, seed := range map[string]string{
-		"a rewind cuts the log that has a bad block's rows": "noddl:nolull:quick:67/4",
-		"the same, with two survivors":                      "nolull:quick:55/1,2",
-		"a rewind cuts the log that has a missing value":    "young:nolull:quick:15/1,2,5,4",
-		"a deleted replica has the deciding vote":           "young:nolull:quick:57",
-		"only the damaged store is searched":                "young:quick:8",
-		"the only survivor lacks an old value":              "young:nolull:quick:52",
-		"GC has taken a value after the known safe point":   "noddl:quick:50/1,2,3",
+		"a rewind cuts the log that has a bad block's rows":  "noddl:nolull:quick:67/4",
+		"the same, with two survivors":                       "nolull:quick:55/1,2",
+		"a rewind cuts the log that has a missing value":     "young:nolull:quick:15/1,2,5,4",
+		"a deleted replica has the deciding vote":            "young:nolull:quick:57",
+		"only the damaged store is searched":                 "young:quick:8",
+		"the only survivor lacks an old value":               "young:nolull:quick:52",
+		"GC has taken a value after the known safe point":    "noddl:quick:50/1,2,3",
+		"a bad block decides on the level of an ingest":      "young:quick:13100216",
+		"a missing version shows an older one without value": "quick:13100494/4",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

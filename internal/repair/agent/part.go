@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/salvage"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -197,6 +198,9 @@ func (sc *storeChange) assembleChange(o *Options) (err error) {
 		if err != nil {
 			return err
 		}
+	}
+	if err := rewrite.ReadPlacesOfIngests(sc.Store.DB); err != nil {
+		return err
 	}
 	if !c.Raft.Empty() {
 		sum := c.Raft.Summary()

@@ -239,16 +239,31 @@ func (v *verifier) verifyVersions(all []*loggedVersion) (long []longValue, _ err
 		}
 		return nil
 	})
+	probe := v.store.NewRowProbe(mvcc.MaxTS)
+	defer probe.Close()
 	olderIsFound := false
 	for _, x := range slices.Backward(all) {
 		// GC takes a Delete only after all older versions.
 		_, commit, _ := mvcc.SplitKey(x.key)
 		isGarbage := x.isHidden ||
 			x.content.kind == mvcc.WriteDelete && commit <= v.safePoint && !olderIsFound
-		if !x.isFound && !isGarbage {
+		if !x.isFound && !isGarbage && err == nil {
 			v.doubt(x.key)
+			long, err = appendNewestValue(long, probe, x.key)
 		}
 		olderIsFound = x.isReplaced && (olderIsFound || x.isFound)
+	}
+	return long, err
+}
+
+// appendNewestValue adds the long value that readers get instead of a missing version. The logs may
+// have that value, although the missing version would have hidden it.
+func appendNewestValue(long []longValue, probe *scan.RowProbe, key []byte) ([]longValue, error) {
+	row, _, _ := mvcc.SplitKey(key)
+	commit, record, err := probe.Find(row)
+	if w, _ := mvcc.ParseWrite(record); err == nil && record != nil && w.NeedsDefault() {
+		newest := &loggedVersion{key: mvcc.AppendTS(bytes.Clone(row), commit)}
+		long = append(long, longValue{mvcc.AppendTS(bytes.Clone(row), w.StartTS), newest})
 	}
 	return long, err
 }

@@ -395,3 +395,19 @@ func (w *Rewriter) collectors(cf string, names []string,
 	}
 	return out
 }
+
+// ReadPlacesOfIngests reads the blocks that decide on the levels of the ingested tables. A repair
+// then meets their damage before it writes.
+func ReadPlacesOfIngests(db *rocks.DB) error {
+	for _, cf := range db.Names() {
+		for _, c := range db.CF(cf).Log().Chunks() {
+			if c.Ingested() == nil {
+				continue
+			}
+			if _, err := c.Level(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
