@@ -56,7 +56,7 @@ func TestStoresAreLostOnHosts(t *testing.T) {
 	c.work(60)
 	c.lose(2, 3, 4)
 	c.toHosts()
-	if !c.repair(c.advised()) {
+	if !c.repair(c.advisedForWholeBooks()) {
 		t.Fatal("no store has changed")
 	}
 	c.resume()

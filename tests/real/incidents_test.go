@@ -32,7 +32,7 @@ func TestSurvivorWasBeingScaledIn(t *testing.T) {
 	c.freeze(1) // so that store 0 keeps its peers
 	c.scaleIn(0)
 	c.lose(2, 3, 4)
-	c.repair(append(c.advised(), "--quick"))
+	c.repair(append(c.advisedForWholeBooks(), "--quick"))
 	c.makeUpForQuick(c.resume())
 	c.whole()
 }

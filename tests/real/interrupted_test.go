@@ -32,7 +32,7 @@ func TestInterruptionAndPartialUndo(t *testing.T) {
 	c.follow(c.status("partly undone"), "undo")
 	c.status("undone")
 
-	c.repair(c.advised())
+	c.repair(c.advisedForWholeBooks())
 	c.resume()
 	c.whole()
 }

@@ -64,6 +64,18 @@ func (c *cluster) advised() []string {
 	return c.ending(c.checkAll())
 }
 
+// advisedForWholeBooks is advised for an operator who accepts no partial transaction. If check
+// finds that a rewind cures too few, the operator takes the alternative that it prints.
+func (c *cluster) advisedForWholeBooks() []string {
+	c.Helper()
+	output := c.checkAll()
+	command := c.ending(output)
+	if strings.Contains(output, "or with --to-ts consistent: rewind") {
+		return append(command, "--to-ts", "consistent")
+	}
+	return command
+}
+
 // advisedFor is advised for some directories.
 func (c *cluster) advisedFor(dirs ...string) []string {
 	c.Helper()

@@ -46,7 +46,7 @@ func TestStoresAreLost(t *testing.T) {
 	c.freeze(0)
 	c.work(60)
 	c.lose(2, 3, 4)
-	c.repair(c.advised())
+	c.repair(c.advisedForWholeBooks())
 	c.resume()
 	c.whole()
 }
@@ -58,7 +58,7 @@ func TestOnlyLearnersAreLeft(t *testing.T) {
 	c.work(60)
 	c.thaw(3, 200*time.Millisecond)
 	c.lose(0, 1, 2)
-	c.repair(c.advised())
+	c.repair(c.advisedForWholeBooks())
 	c.resume()
 	c.whole()
 }
@@ -71,7 +71,7 @@ func TestDRAutoSyncWasAsync(t *testing.T) {
 	c.work(60)
 	c.thaw(2, 200*time.Millisecond)
 	c.lose(0, 1)
-	c.repair(c.advised())
+	c.repair(c.advisedForWholeBooks())
 	c.resume()
 	c.whole()
 }
