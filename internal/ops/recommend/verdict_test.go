@@ -210,7 +210,7 @@ func TestNextStep(t *testing.T) {
 		{"silentPD repaired", Resume, false, "resume"},
 		{"newerPD lost lost", Recover, false, plain + "$"}, // the survivor may just lag
 
-		{"lost lost early large", Recover, false, "60 s.*" + quick + "; or without --quick.*4 h$"},
+		{"lost lost early large", Recover, false, " 1 s.*" + quick + "; or without --quick.*4 h$"},
 		{"lost lost early large tooLong", Recover, false, quick + "; or without --quick"},
 		{"lost lost early large empty", Recover, true, quick + "; or without --quick"},
 		{"lost lost early large damaged", Recover, true, plain + "$"},
