@@ -195,6 +195,10 @@ func readUnapplied(s *scan.Store, r scan.Region, spans []keyrange.Span,
 	q report.DiffQuery) (*scan.LogOverlay,
 	error) {
 	raft, err := s.RaftStateOf(r.ID)
+	if errs.Unreadable(err) { // as in the report, the replica then has no log
+		s.Met(err)
+		err = nil
+	}
 	if err != nil || r.Apply == nil {
 		return nil, err
 	}
