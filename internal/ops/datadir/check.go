@@ -148,7 +148,7 @@ var AskCompare = rpc.New("check/compare",
 	})
 
 // AskEndCheck closes and unlocks the store that AskCheck has left open.
-var AskEndCheck = rpc.New("check/end",
+var AskEndCheck = rpc.New("check/close",
 	func(j job, _ context.Context, none rpc.Empty) (rpc.Empty, error) {
 		return none, j.heldAt(j.Dir).Release()
 	})
