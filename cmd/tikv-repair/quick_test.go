@@ -155,7 +155,7 @@ func TestForecastComesFirst(t *testing.T) {
 		return all
 	}
 	if f := foresee(false, false); len(f) != 1 || f[0].Bytes < rows*idleRowBytes ||
-		f[0].All == 0 || f[0].Quick != 0 {
+		f[0].Quick == 0 || f[0].Quick >= f[0].All {
 		t.Errorf("without T: %+v", f)
 	}
 	if f := foresee(false, true); len(f) != 1 || f[0].Quick == 0 {
