@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
-	"github.com/tikv-repair/tikv-repair/internal/repair/saverows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 )
 
 // DeletedRowsCmd returns the command deleted-rows. It writes the deleted-rows file of a rewind from

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
-	"github.com/tikv-repair/tikv-repair/internal/repair/keptrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
-	"github.com/tikv-repair/tikv-repair/internal/repair/keptrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
 )
 
 // The rows that a rewind has deleted are in its undo files, and perhaps in deleted-rows files on
