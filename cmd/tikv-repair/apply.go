@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
@@ -32,6 +33,7 @@ type applyOptions struct {
 	writeFlags
 	plan, out, until string
 	pd               []string
+	deletedRows      deletedrows.Options
 }
 
 func (a *app) applyCmd() *cobra.Command {
@@ -59,6 +61,7 @@ func (a *app) applyCmd() *cobra.Command {
 	f.Var((*term.Places)(&o.pd), "pd",
 		"data `directory` of the stopped PD; repeat for more members")
 	f.StringVar(&o.until, "until", "", "stop after this `step`: fence")
+	f.Var((*onlyNone)(&o.deletedRows.File), "deleted-rows", onlyNoneHelp)
 	o.addCommon(a, f)
 	a.LookInFlag(f)
 	return cmd
@@ -84,7 +87,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	var shown []problem.Record
 	options := repair.ClusterOptions{Given: p, Plan: plan.Options{Forced: forced}, DryRun: o.dryRun,
 		Threads: a.Threads, Memory: int64(a.Memory), Now: a.Now(), Version: a.Version, Say: a.Say,
-		OnlyFence: o.until != "", Typed: undo.Repeatable(a.Typed())}
+		OnlyFence: o.until != "", Typed: undo.Repeatable(a.Typed()), DeletedRows: o.deletedRows}
 	options.Show = func(s *repair.Overview) {
 		// Each of these describes the incomplete end of a file, which TiKV would drop, too.
 		for _, tail := range s.DroppedTails {
@@ -110,7 +113,7 @@ func (a *app) apply(ctx context.Context, dir string, o *applyOptions) error {
 	err = a.explainRefusal(screen, shown, err)
 	addLossSummary(res, p, slices.Concat(p.Forced, forced))
 	return printOutcome(a, res, err, func(r *agent.Result) *term.Doc {
-		return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out)
+		return screen.ApplyEnd(p, r, stores[0].Name, o.plan, o.out, o.deletedRows)
 	})
 }
 

@@ -78,7 +78,7 @@ func (a *app) applyAll(ctx context.Context, dirs []string, o *applyOptions) erro
 	var shown []problem.Record
 	// A plan that heals damaged stores implies --raft-lost: a missing raft directory is accepted.
 	options := repair.ClusterOptions{Command: agent.CommandApply, Given: p, PD: pdReports,
-		DryRun: o.dryRun, RaftLost: p.Heals(),
+		DryRun: o.dryRun, RaftLost: p.Heals(), DeletedRows: o.deletedRows,
 		Plan: plan.Options{FailedStores: p.FailedStores, Forced: forced},
 		Now:  a.Now(), Threads: a.Threads, Memory: int64(a.Memory), Version: a.Version, Say: a.Say,
 		Step: a.sayStep, Show: func(s *repair.Overview) {

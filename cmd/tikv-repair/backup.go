@@ -230,6 +230,9 @@ func (a *app) sayChosen(chosen []*undo.Repair) {
 		a.Say("%s, %s, begun %s, state %s; %s kept for undo, %s%s", b.RepairID, command, b.Started,
 			strings.Join(slices.Compact(states), " or "), humanize.Plural(files, "file", "files"),
 			humanize.Bytes(uint64(bytes)), where)
+		if b.RowsSavedIn != "" {
+			a.Say("Its deleted rows are in %s, which is intact.", b.RowsSavedIn)
+		}
 	}
 }
 

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -23,6 +24,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -37,9 +39,9 @@ type planOptions struct {
 	// pd are the directories of --pd, and out is the file of -o.
 	pd  []string
 	out string
-	// deletedRows and quick are flags of recover and reset.
-	deletedRows        string
+	// quick is a flag of recover and reset.
 	quick              bool
+	deletedRows        string
 	raftLost           bool   // recover
 	storeID, clusterID uint64 // recover
 	recreate           term.IDs
@@ -157,6 +159,22 @@ func parseIDPair(text, sign string) (region, store uint64, err error) {
 	return region, store, nil
 }
 
+// onlyNone is --deleted-rows of plan and apply, which write no deleted-rows file.
+type onlyNone string
+
+const onlyNoneHelp = "`none`: the rows that a rewind deletes need no file"
+
+func (v *onlyNone) String() string { return string(*v) }
+func (v *onlyNone) Type() string   { return "string" }
+
+func (v *onlyNone) Set(value string) error {
+	if value != deletedrows.None {
+		return errors.New("it can only be none; for a file, run deleted-rows after apply")
+	}
+	*v = deletedrows.None
+	return nil
+}
+
 func (a *app) planCmd() *cobra.Command {
 	var o planOptions
 	cmd := term.Command("plan", func(cmd *cobra.Command, args []string) error {
@@ -171,6 +189,7 @@ func (a *app) planCmd() *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVarP(&o.out, "output", "o", "", "write the plan to this `file`")
+	f.Var((*onlyNone)(&o.deletedRows), "deleted-rows", onlyNoneHelp)
 	o.add(f)
 	return cmd
 }
@@ -201,7 +220,8 @@ func (a *app) plan(ctx context.Context, files []string, out string, o *planOptio
 	}
 	var sum *repair.Overview
 	err = a.Compute("deciding for all regions", func() (err error) {
-		sum, err = repair.PlanReports(rpc.WithSay(ctx, a.Say), &in, po)
+		sum, err = repair.PlanReports(rpc.WithSay(ctx, a.Say), &in, po,
+			deletedrows.Options{File: o.deletedRows})
 		return err
 	})
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
@@ -59,6 +60,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 				Advice: hint.Words("correct the path, or mount its volume")}
 		}
 	}
+	unsaved := undo.LookAtRows(a.FS, dirs, undo.QuickLook) // Survey has dropped the reasons
 	place := a.findLocationOrWarn(args)
 	state := undo.StateAt(dirs, place)
 	state.Stopped = state.Phase == undo.InService && a.deployed.HasOnlyStoppedStores(ctx)
@@ -103,7 +105,7 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		}
 		open := a.describeOpen(startSQL, found)
 		open.later = a.spellClosing(rereads)
-		d := warnOfMove(place, statusDoc(dirs, state, next, open))
+		d := warnOfMove(place, statusDoc(dirs, state, next, open, unsaved))
 		if err := a.OutputDoc(all, d); err != nil {
 			return err
 		}
@@ -135,7 +137,7 @@ const (
 )
 
 func statusDoc(all []*undo.DirStatus, state undo.State, next recommend.NextAction,
-	open openSteps) *term.Doc {
+	open openSteps, unsaved []*problem.RowsNotSaved) *term.Doc {
 	d := new(term.Doc)
 	var lines []string
 	if state.Rejected != "" {
@@ -170,7 +172,9 @@ func statusDoc(all []*undo.DirStatus, state undo.State, next recommend.NextActio
 	if state.LossSummary != nil && !state.Mixed() && len(open.unseen) == 0 {
 		render.AddFollowUps(d, state.LossSummary, listStores(all))
 	}
-	addUnsavedRows(d, all, state)
+	if !state.Mixed() {
+		addUnsavedRows(d, unsaved, listStores(all))
+	}
 	addState(d, state, next, open)
 	return d
 }
@@ -189,17 +193,17 @@ func addLoss(d *term.Doc, all []*undo.DirStatus, state undo.State) {
 	render.AddLoss(d, render.LossHeading, state.LossSummary)
 }
 
-// addUnsavedRows prints the command deleted-rows, if only the undo files have the rows of a rewind.
-func addUnsavedRows(d *term.Doc, all []*undo.DirStatus, state undo.State) {
-	for _, s := range all {
-		for _, b := range s.Repairs {
-			if b.RowsUnsaved && !state.Mixed() {
-				section := d.Section("Deleted rows")
-				section.Line("Only the undo files of %s have them.", b.RepairID)
-				render.AddSaveRows(section, listStores(all))
-				return
-			}
-		}
+// addUnsavedRows names the data that discard would lose, and the command that saves the rows.
+func addUnsavedRows(d *term.Doc, unsaved []*problem.RowsNotSaved, stores []string) {
+	if len(unsaved) == 0 {
+		return
+	}
+	section := d.Section("Deleted rows")
+	for _, p := range unsaved {
+		section.Line("Not saved: %s.", problem.What(p))
+	}
+	if slices.ContainsFunc(unsaved, func(p *problem.RowsNotSaved) bool { return p.Rows }) {
+		render.AddSaveRows(section, stores)
 	}
 }
 

@@ -27,7 +27,7 @@ func TestStatusOf30Stores(t *testing.T) {
 	}
 	all = append(all, &undo.DirStatus{Dir: "/pd", PD: true})
 	state := undo.StateOf(all)
-	text := statusDoc(all, state, recommend.AfterRepair(state), openSteps{}).
+	text := statusDoc(all, state, recommend.AfterRepair(state), openSteps{}, nil).
 		Text(term.Format{Width: 100, Terminal: true})
 	contains(t, text, "\nNext\n  revert the repair:\n    tikv-repair undo ",
 		"'/my data/1' ", " '/my data/30' /pd\n",

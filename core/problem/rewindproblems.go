@@ -98,10 +98,35 @@ func (p *OldDataUnread) Where() string    { return p.PlanID }
 
 // RowsNotSaved: discard would delete the only copy of the rows that a rewind has deleted.
 type RowsNotSaved struct {
-	PlanID string   `json:"plan_id"`
-	T      mvcc.TS  `json:"to_ts"`
-	Dirs   []string `json:"dirs"`
+	PlanID string  `json:"plan_id"`
+	T      mvcc.TS `json:"to_ts"`
+	// Rows is false if only RawEntries are at stake, which no deleted-rows file has.
+	Rows       bool  `json:"rows"`
+	RawEntries int64 `json:"raw_entries,omitempty"`
+	// Files were written for the rows, but do not count.
+	Files []FaultyFile `json:"files,omitempty"`
+	// Dirs are those of the stores of the rewind. The directories of OtherStores are unknown.
+	Dirs        []string `json:"dirs"`
+	OtherStores []uint64 `json:"other_stores,omitempty"`
 }
+
+// FaultyFile is a deleted-rows file that does not count as saved.
+type FaultyFile struct {
+	Path  string    `json:"path"`
+	Fault FileFault `json:"fault"`
+}
+
+// FileFault completes the sentence "The file is".
+type FileFault string
+
+// The faults of a deleted-rows file.
+const (
+	FileMissing    FileFault = "not on this machine"
+	FileUnreadable FileFault = "unreadable"
+	FileChanged    FileFault = "changed"
+	FileIncomplete FileFault = "incomplete"
+	FileUnproven   FileFault = "possibly incomplete"
+)
 
 func (*RowsNotSaved) Name() string       { return "rows-not-saved" }
 func (*RowsNotSaved) Severity() Severity { return Error }

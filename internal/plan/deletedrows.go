@@ -22,13 +22,36 @@ type RowsNote struct {
 	// ComparesPrevious tells that replicas with the same newer versions can have different previous
 	// ones: each store runs GC by itself, or an examination has found replicas that miss rows.
 	ComparesPrevious bool `json:"compares_previous,omitempty"`
+	// File describes Plan.DeletedRows once it is written. It is zero in plans of older releases.
+	File RowsFile `json:"file,omitzero"`
 }
 
-// OwesRows tells whether a rewind deletes rows that no file has yet, although the operator has not
-// declined one.
+// RowsFile describes a deleted-rows file as it was written, on the control host.
+type RowsFile struct {
+	Path string `json:"path"`
+	Size int64  `json:"size,omitempty"`
+	// Sum is the XXH3-128 of the content, in hex. Older releases have noted only the path.
+	Sum string `json:"xxh128,omitempty"`
+	// IsIncomplete: the command that wrote the file has exited with status 2.
+	IsIncomplete bool `json:"incomplete,omitempty"`
+}
+
+// DeclinesRows tells whether the plan was made with --deleted-rows none.
+func (p *Plan) DeclinesRows() bool { return p.RowsNote != nil && p.RowsNote.Declined }
+
+// DeletedRawEntries returns how many entries of RawKV the rewind deletes. No file has them.
+func (p *Plan) DeletedRawEntries() int64 {
+	if p.Price == nil {
+		return 0
+	}
+	return p.Price.RawEntries
+}
+
+// OwesRows tells whether a rewind deletes rows, and leaves their file for later. Whether the rows
+// are saved by now, only a look at the files tells: see undo.LookAtRows.
 func (p *Plan) OwesRows() bool {
 	return p.ToTS != 0 && (p.Price == nil || p.Price.Rows > 0) && p.DeletedRows == "" &&
-		(p.RowsNote == nil || !p.RowsNote.Declined)
+		!p.DeclinesRows()
 }
 
 // DefaultRowsFile returns the name of the deleted-rows file of a rewind to t.

@@ -150,7 +150,7 @@ func (d *driver) saveDeletedRows(ctx context.Context) error {
 	if d.rowsFile == nil {
 		return nil
 	}
-	announced, write := d.plan.DeletedRows, d.rowsFile.Write
+	write := d.rowsFile.Write
 	var damage error
 	d.rowsFile.Write = func(w io.Writer) error {
 		err := write(w)
@@ -161,10 +161,10 @@ func (d *driver) saveDeletedRows(ctx context.Context) error {
 	if err := d.noteReceipt(d.rowsFile.Save()); damage != nil || err != nil {
 		return cmp.Or(damage, err)
 	}
-	d.result.DeletedRows.Saved = d.plan.DeletedRows != ""
-	if d.plan.DeletedRows != announced {
-		d.sealPlan()
+	if path := d.plan.DeletedRows; path != "" {
+		d.result.DeletedRows.Saved, d.plan.RowsNote.File = true, d.rowsFile.Describe(path)
 	}
+	d.sealPlan()
 	return nil
 }
 
@@ -179,18 +179,20 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 	}
 	records := sumPreviews(d.members, (*agent.Preview).Records)
 	isSmall := records.Records(len(d.members)) <= int64(limits.Of(deletedrows.MaxListed))
+	// The undo files of a fleet are carried to another machine, so they must have all versions.
+	isSmall = isSmall || d.mode.onePart && !d.declinesRows()
 	options := deletedrows.CountOptions{InTurn: d.options.Threads == 1}
 	err := deletedrows.WithCluster(ctx, d.memberStores(), options, func(c *cluster.Cluster) error {
 		return rpc.Each(ctx, c.Members, d.storesAtOnce(),
 			func(ctx context.Context, _ int, m *cluster.Member) error {
-				r := keptrows.Request{Info: m.Info, IsSmall: isSmall}
+				r := keptrows.Request{Info: m.Info, IsSmall: isSmall, IsDeclined: d.declinesRows()}
 				if !d.mode.onePart {
 					r.Best = c.SpansWhereBest(m)
 				}
 				return agent.KeepRows.Do(ctx, m, r)
 			})
 	})
-	isNeeded := p.OwesRows() && d.options.DeletedRows.File != deletedrows.None
+	isNeeded := p.OwesRows() && !d.declinesRows()
 	isFull := errors.Is(err, syscall.ENOSPC)
 	switch {
 	case err == nil || deletedrows.EndsRepair(err):
@@ -198,7 +200,7 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 	case deletedrows.IsHidden(err) || isFull && !isNeeded:
 		d.options.Say("warning: the undo files may not have all deleted rows: %v", err)
 		return nil
-	case isFull && d.options.Given == nil:
+	case isFull:
 		return &errs.Error{Class: errs.ErrPartial, Op: "keep the deleted rows", Err: err,
 			Advice: hint.Say("free some space, and run the same command again; or give the rows " +
 				"up with `--deleted-rows none`")}
@@ -206,11 +208,17 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 	return err
 }
 
+// declinesRows tells whether the plan, or the run that carries it out, has --deleted-rows none.
+func (d *driver) declinesRows() bool {
+	return d.plan.DeclinesRows() ||
+		d.plan.DeletedRows == "" && d.options.DeletedRows.File == deletedrows.None
+}
+
 // recallReceipt puts the receipt into the result of a run that has not made its plan.
 func (d *driver) recallReceipt() (err error) {
 	switch p := d.plan; {
 	case p.ToTS == 0 || p.Price != nil && p.Price.Rows == 0:
-	case p.RowsNote != nil && p.RowsNote.Declined && !d.options.DeletedRows.IsDemanded():
+	case d.declinesRows() && !d.options.DeletedRows.IsDemanded():
 		d.result.DeletedRows = &deletedrows.Receipt{NotSaved: deletedrows.Declined}
 	case d.options.Given != nil:
 		d.result.DeletedRows = &deletedrows.Receipt{NotSaved: deletedrows.ByPlan}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
@@ -17,11 +18,13 @@ import (
 
 // PlanReports makes a plan from files of reports and answers. The plan lists the questions that the
 // stores have yet to answer. For a rewind, Overview.Loss is nil until all stores have answered.
-func PlanReports(ctx context.Context, in *report.Input, o plan.Options) (*Overview, error) {
+// rows can only decline the deleted rows.
+func PlanReports(ctx context.Context, in *report.Input, o plan.Options,
+	rows deletedrows.Options) (*Overview, error) {
 	offline := newOfflineCluster(in)
-	summary, err := offline.runDriver(ctx, o)
+	summary, err := offline.runDriver(ctx, o, rows)
 	if errors.Is(err, rpc.ErrUnanswered) {
-		return planWithOutdatedReports(ctx, in, o, offline.outdatedStores()), nil
+		return planWithOutdatedReports(ctx, in, o, rows, offline.outdatedStores()), nil
 	}
 	return summary, err
 }
@@ -32,10 +35,10 @@ func PlanReports(ctx context.Context, in *report.Input, o plan.Options) (*Overvi
 // It first tries a plan that gives up the replicas whose records are lost. If that plan can be
 // applied, the new reports are optional. Otherwise the returned plan only asks for the new reports.
 func planWithOutdatedReports(ctx context.Context, reports *report.Input, o plan.Options,
-	outdated []*reportedStore) *Overview {
+	rows deletedrows.Options, outdated []*reportedStore) *Overview {
 	offline := newOfflineCluster(reports)
 	offline.ignoresRecalls = true
-	summary, err := offline.runDriver(rpc.WithSay(ctx, nil), o)
+	summary, err := offline.runDriver(rpc.WithSay(ctx, nil), o, rows)
 	canBeApplied := err == nil && summary.Plan.Final && len(summary.Plan.Blocking()) == 0
 	if !canBeApplied {
 		return &Overview{Reports: reports, Plan: planForNewReports(outdated, o)}
@@ -54,10 +57,11 @@ func planWithOutdatedReports(ctx context.Context, reports *report.Input, o plan.
 // runDriver runs the driver as a dry run. The driver tolerates missing answers, but needs a
 // report of each store. So rpc.ErrUnanswered means that reports are outdated, and outdatedStores
 // then tells whose.
-func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options) (*Overview, error) {
+func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options,
+	rows deletedrows.Options) (*Overview, error) {
 	o.Unexamined = true // the examination needs the stores themselves
 	d := newDriver(f.stores(), ClusterOptions{Command: "plan", Plan: o, PD: f.reports.PD,
-		DryRun: true, Threads: 1, Say: rpc.SayOf(ctx), reports: f.reports})
+		DryRun: true, Threads: 1, Say: rpc.SayOf(ctx), reports: f.reports, DeletedRows: rows})
 	ctx = rpc.WithSay(ctx, nil) // no progress messages, because no store is being read
 	if _, err := d.planAll(ctx, new(Options)); err != nil {
 		return nil, err

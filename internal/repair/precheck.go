@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
@@ -104,7 +105,8 @@ func Precheck(ctx context.Context, r Running) (Outlook, error) {
 
 // findUnfitStores returns the problems of the stores themselves.
 func (r Running) findUnfitStores(ctx context.Context, in *report.Input) []problem.Record {
-	sum, err := PlanReports(ctx, in, plan.Options{PlanID: "precheck", Running: true})
+	sum, err := PlanReports(ctx, in, plan.Options{PlanID: "precheck", Running: true},
+		deletedrows.Options{})
 	if err != nil {
 		return nil
 	}

@@ -14,8 +14,9 @@ import (
 )
 
 // The operator of this file is tired, and reads no condition before a command. This person checks
-// single nodes and pastes their advice, skips, repeats and reorders printed commands, and discards
-// the undo files early, but accepts no problem. After some sleep, the person does as check says.
+// single nodes and pastes their advice, skips, repeats and reorders printed commands, loses the
+// deleted-rows file, and discards the undo files early, but accepts no problem. After some sleep,
+// the person does as check says.
 
 const (
 	rowLost       findingKind = "a surviving row is lost without an accepted problem"
@@ -46,6 +47,8 @@ type tiredPerson struct {
 	printed [][]string
 	// hasRestored is set by the first call of restoreAgain.
 	hasRestored bool
+	// spoiled are the deleted-rows files that loseRowsFile has struck.
+	spoiled []string
 }
 
 const tiredSteps = 8
@@ -71,7 +74,8 @@ func (p *person) workTired(r *rand.Rand) ending {
 	started := len(p.findings) == 0 && t.finish()
 	p.findings = slices.DeleteFunc(p.findings, func(f finding) bool {
 		return p.excuses(tiredOperator,
-			!slices.Contains([]findingKind{rowLost, unfitStart, dutyForgotten, noEnd}, f.kind))
+			!slices.Contains([]findingKind{rowLost, unfitStart, dutyForgotten, onlyCopyLost, noEnd},
+				f.kind))
 	})
 	switch {
 	case !started:
@@ -117,6 +121,7 @@ func (t *tiredPerson) paste(command []string) {
 			t.giveUp(i)
 		}
 	}
+	t.loseRowsFile(s)
 	t.restoreAgain(before)
 }
 
@@ -220,6 +225,7 @@ func (t *tiredPerson) finish() bool {
 				return false
 			}
 			if repair[0] == "recover" {
+				t.loseRowsFile(t.repairs[len(t.repairs)-1].end)
 				t.restoreAgain(before)
 			}
 		case t.allowsStart(checked):

@@ -126,6 +126,16 @@ ends 0 play apply.yml
 lacks 'not compared'
 released store0 store1 store2
 
+title 'the undo files of all hosts give one deleted-rows file'
+ends 2 play rows.yml --limit store0
+says 'rows may be missing'
+rm "$WORK"/deleted-rows-*.jsonl
+ends 0 play rows.yml
+ends 0 "$TOOL" deleted-rows -o "$t/rows.jsonl" "$d"/store?
+[[ -s $t/rows.jsonl ]] && cmp "$t/rows.jsonl" "$WORK"/deleted-rows-*.jsonl || fail 'another file'
+tidy
+gone
+
 title 'min-resolved-ts; only one store changes'
 left multi3-dr-autosync "  tikv: { hosts: { store2: { data_dir: $d/store2 } } }" \
   '  lost: { hosts: { a: { address: 1 }, b: { address: 3 } } }'

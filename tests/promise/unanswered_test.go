@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
@@ -77,7 +78,7 @@ func planAgain(t *testing.T, fs fsys.FS, dirs []string, in *report.Input, lost [
 	}
 	must(t, in.Close())
 	sum, err := repair.PlanReports(t.Context(), in,
-		plan.Options{PlanID: "plan-1", FailedStores: lost})
+		plan.Options{PlanID: "plan-1", FailedStores: lost}, deletedrows.Options{})
 	must(t, err)
 	return sum.Plan
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
 	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -46,7 +47,7 @@ func (f *fleet) guarded() (p *plan.Plan, rounds int) {
 			must(f.t, collect.ReadFile(fs, "/lines", &in))
 		}
 		must(f.t, in.Close())
-		sum, err := repair.PlanReports(ctx, &in, f.o)
+		sum, err := repair.PlanReports(ctx, &in, f.o, deletedrows.Options{})
 		must(f.t, err)
 		must(f.t, agent.WritePlan(fs, "/plan.json", sum.Plan))
 		p, err := agent.ReadPlan(fs, "/plan.json")

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -51,7 +52,7 @@ func (s subset) fleetPlan(t testing.TB, mem *vfs.MemFS, to mvcc.TS) (*plan.Plan,
 	for o.Forced = nil; ; {
 		with := o
 		with.Forced = slices.Concat(o.Forced, []string{"nothing-left", "most-rows-lost"})
-		sum, err := repair.PlanReports(t.Context(), &in, with)
+		sum, err := repair.PlanReports(t.Context(), &in, with, deletedrows.Options{})
 		must(t, err)
 		p := sum.Plan
 		switch bad := p.Blocking(); {

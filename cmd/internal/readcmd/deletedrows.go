@@ -50,7 +50,7 @@ func (a *App) DeletedRowsCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return errors.Join(a.OutputDoc(r, savedRowsDoc(r)), r.Err())
+		return errors.Join(a.OutputDoc(r, savedRowsDoc(r)), r.Err(), r.RawErr())
 	})
 	cmd.Flags().StringVarP(&file, "output", "o", "",
 		"`file` for the rows (default deleted-rows-T.jsonl)")

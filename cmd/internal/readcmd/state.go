@@ -63,6 +63,7 @@ func (a *App) survey(ctx context.Context, given []term.Store, anyHost bool,
 	for _, d := range all {
 		d.PD = d.PD || slices.Contains(a.Nodes.PDs, d.Dir)
 	}
+	undo.LookAtRows(a.FS, all, undo.QuickLook)
 	return all
 }
 

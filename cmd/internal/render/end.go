@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 )
 
@@ -204,10 +205,10 @@ func addCoverage(d *term.Doc, res *repair.ClusterResult) {
 	}
 }
 
-// ApplyEnd returns the closing lines of apply. planFile and resultFile are those of the command
-// line.
+// ApplyEnd returns the closing lines of apply. planFile, resultFile and rows are those of the
+// command line.
 func (r CommandInfo) ApplyEnd(p *plan.Plan, res *agent.Result,
-	dir, planFile, resultFile string) *term.Doc {
+	dir, planFile, resultFile string, rows deletedrows.Options) *term.Doc {
 	d := new(term.Doc)
 	switch {
 	// apply --until fence has stopped on purpose.
@@ -229,13 +230,17 @@ func (r CommandInfo) ApplyEnd(p *plan.Plan, res *agent.Result,
 			fmt.Sprintf("store %d matches the plan, %s written", res.StoreID, size(res.Written)))
 	}
 	repeatLossOfStore(d, r.summarizeStore(res, p)) // its steps need the other stores, too
-	if p.OwesRows() {
-		section, dirs := d.Section("The deleted rows stay in the undo files."), []string{dir}
-		if len(p.Stores) > 1 {
-			dirs = nil
+	if p.OwesRows() && rows.File != deletedrows.None {
+		section := d.Section("The deleted rows stay in the undo files.")
+		if len(p.Stores) == 1 {
+			AddSaveRows(section, []string{dir})
+		} else {
+			AddSaveRows(section, nil)
+			section.Line("Pass all stores, or copies of their undo files: " +
+				"docs/runbooks/deleted-rows.md")
 		}
-		AddSaveRows(section, dirs)
 	}
+	addRawWarning(d, p)
 	d.Append(r.Transactions(p))
 	addUndoStep(d, res, dir)
 	if res.Fenced {

@@ -37,25 +37,28 @@ func describeRewound(p *plan.Plan, l *repair.Loss) string {
 // addReceipt says where the rows that a rewind deletes are saved, or why they are not. r may be
 // nil. dirs are those of the stores, if they are known.
 func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, dirs []string) {
-	rows := "The deleted rows"
-	if p.Price != nil && p.Price.RawEntries > 0 {
-		rows += ", but no raw entries,"
-	}
+	addRawWarning(d, p)
 	switch {
 	case r == nil:
 	case r.Saved:
-		d.Line("%s are saved in %s", rows, r.File)
+		d.Line("The deleted rows are saved in %s", r.File)
 	case r.File != "":
-		d.Line("%s will be saved in %s", rows, r.File)
+		d.Line("The deleted rows will be saved in %s", r.File)
 		if e := r.Estimate; e.Takes > time.Minute {
 			d.Line("Saving them takes %s, for a file of about %s. To skip that, pass "+
 				"--deleted-rows none.", humanize.RoughDuration(e.Takes), size(e.Bytes))
 		}
 	case r.IsLater():
-		d.Line("%s stay in the undo files, because %s.", rows, r.Why())
+		d.Line("The deleted rows stay in the undo files, because %s.", r.Why())
 		AddSaveRows(d, dirs)
 	default:
 		d.Line("The deleted rows are not saved: %s.", r.Why())
+	}
+}
+
+func addRawWarning(d *term.Doc, p *plan.Plan) {
+	if p.DeletedRawEntries() > 0 {
+		d.Line("The deleted RawKV entries are not saved: only undo restores them.")
 	}
 }
 

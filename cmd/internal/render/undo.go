@@ -71,9 +71,10 @@ func UndoEnd(all []Undone) *term.Doc {
 	}
 	var files []string
 	for _, u := range all {
-		for _, file := range append([]string{u.DeletedRows}, u.LaterRows...) {
+		for _, f := range u.RowsFiles {
+			file := f.Path
 			// After an earlier undo, a newer rewind may have taken over the file.
-			if file == "" || u.Unchanged || slices.Contains(files, file) {
+			if u.Unchanged || slices.Contains(files, file) {
 				continue
 			}
 			files = append(files, file)

@@ -10,6 +10,7 @@
 //	content.go      its lines, in order and on several threads
 //	line.go         the format of one line
 //	doubts.go       whether it has the entire loss
+//	examine.go      whether a file is still as it was written
 //	void.go         what an undo does to it
 package deletedrows
 

@@ -44,7 +44,7 @@ func FindDoubts(p *plan.Plan, replicasDiffer bool) (doubts []Doubt) {
 	others.Deleted, others.MayBeCollected = nil, false
 	// Without an Outage, all regions are proven complete.
 	isProven := p.LossSummary != nil && p.Consistency != nil && p.Consistency.Outage == nil
-	addIf(!others.IsEmpty() || !isProven, OtherLoss)
+	addIf(!others.IsEmpty() || !isProven || p.DeletedRawEntries() > 0, OtherLoss)
 	addIf(p.Alone, OtherStores)
 	addIf(p.MayBeCollected() || summary.MayBeCollected, MaybeCollected)
 	addIf(replicasDiffer, ReplicasDiffer)

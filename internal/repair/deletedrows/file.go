@@ -98,7 +98,7 @@ type File struct {
 	Size     int64
 	Reserved map[string]int64
 
-	sum *xxh3.Uint128 // of the content; nil until it has been written once
+	written plan.RowsFile // has no Sum until the content has been written once, and no Path
 }
 
 // Choose returns the path that Save tries first, and whether an earlier run has written that file.
@@ -208,35 +208,61 @@ func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
 	}
 }
 
-// writeTo writes the content, and sets f.sum.
+// Describe returns the description of the file that Save has written to path.
+func (f *File) Describe(path string) plan.RowsFile {
+	return plan.RowsFile{Path: path, Size: f.written.Size, Sum: f.written.Sum}
+}
+
+// writeTo writes the content, and sets f.written.
 func (f *File) writeTo(w io.Writer) error {
-	hash := xxh3.New()
-	// The hash comes first, because a vfs.File may change the bytes that it has written.
-	if err := f.Write(io.MultiWriter(hash, w)); err != nil {
+	var sum checksum
+	// The checksum comes first, because a vfs.File may change the bytes that it has written.
+	if err := f.Write(io.MultiWriter(&sum, w)); err != nil {
 		return err
 	}
-	f.sum = new(hash.Sum128())
+	f.written = sum.describe()
 	return nil
 }
 
-// isIn tells whether an existing file has the content. It reads from the disk, not from the cache.
+// isIn tells whether an existing file has the content.
 func (f *File) isIn(path string) (bool, error) {
-	if f.sum == nil {
+	if f.written.Sum == "" {
 		if err := f.writeTo(io.Discard); err != nil {
 			return false, err
 		}
 	}
-	in, err := fsys.ReadDirect(f.FS).Open(path)
+	var sum checksum
+	err := readBack(f.FS, path, &sum)
+	return err == nil && sum.describe() == f.written, err
+}
+
+// checksum sums up the bytes that are written to it.
+type checksum struct {
+	hash xxh3.Hasher
+	size int64
+}
+
+func (c *checksum) Write(b []byte) (int, error) {
+	c.size += int64(len(b))
+	return c.hash.Write(b)
+}
+
+func (c *checksum) describe() plan.RowsFile {
+	return plan.RowsFile{Size: c.size, Sum: fmt.Sprintf("%x", c.hash.Sum128().Bytes())}
+}
+
+// readBack copies a file to w. It reads from the disk, not from the cache.
+func readBack(fs fsys.FS, path string, w io.Writer) error {
+	in, err := fsys.ReadDirect(fs).Open(path)
 	if err != nil {
-		return false, errs.IO("open", path, err)
+		return errs.IO("open", path, err)
 	}
 	defer in.Close()
 	st, err := in.Stat()
 	if err != nil {
-		return false, errs.IO("stat", path, err)
+		return errs.IO("stat", path, err)
 	}
-	defer progress.Begin(f.FS, "verifying the deleted-rows file").Reads(st.Size()).End()
-	hash := xxh3.New()
-	_, err = io.Copy(hash, io.NewSectionReader(in, 0, st.Size()))
-	return hash.Sum128() == *f.sum, errs.IO("read", path, err)
+	defer progress.Begin(fs, "verifying the deleted-rows file").Reads(st.Size()).End()
+	_, err = io.Copy(w, io.NewSectionReader(in, 0, st.Size()))
+	return errs.IO("read", path, err)
 }

@@ -45,6 +45,9 @@ func Void(fs fsys.FS, path string, t mvcc.TS) (bool, error) {
 	return true, errs.IO("write", path+UndoneSuffix, fsys.Finish(f, err))
 }
 
+// endBytes is enough for the field end of the last line.
+const endBytes = 512
+
 // isFileOf tells whether a file has the rows of a rewind to t. Early releases have not noted t.
 func isFileOf(fs fsys.FS, path string, size int64, t mvcc.TS) (bool, error) {
 	f, err := fs.Open(path)
@@ -52,8 +55,7 @@ func isFileOf(fs fsys.FS, path string, size int64, t mvcc.TS) (bool, error) {
 		return false, errs.IO("open", path, err)
 	}
 	defer f.Close()
-	const enough = 512
-	head, tail := make([]byte, min(size, enough)), make([]byte, min(size, enough))
+	head, tail := make([]byte, min(size, endBytes)), make([]byte, min(size, endBytes))
 	_, headErr := f.ReadAt(head, 0)
 	_, tailErr := f.ReadAt(tail, size-int64(len(tail)))
 	if err := errors.Join(headErr, tailErr); err != nil && !errors.Is(err, io.EOF) {

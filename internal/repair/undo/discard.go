@@ -48,7 +48,8 @@ func (l *directory) chooseToDiscard() (*Chosen, error) {
 	}
 	b.Unchanged = b.Unchanged || b.Discarded && b.hasOpenSteps()
 	l.chosen = b
-	return &Chosen{Backup: b}, l.tx.MayDiscard()
+	return &Chosen{Backup: b, Places: recordedStores(l.tx), SameHost: l.tx.OnSameHost()},
+		l.tx.MayDiscard()
 }
 
 // askDiscard deletes the backup.

@@ -211,7 +211,11 @@ func DiscardAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, e
 		return nil, g.explainStop(err)
 	}
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return d.setBackup(askDiscard.Of(ctx, d, rpc.Empty{}))
+		b, err := askDiscard.Of(ctx, d, rpc.Empty{})
+		if err == nil { // only the control host has seen the files
+			b.RowsUnsaved, b.RowsSavedIn = d.Backup.RowsUnsaved, d.Backup.RowsSavedIn
+		}
+		return d.setBackup(b, err)
 	})
 	if err != nil {
 		return nil, g.explainStop(err)

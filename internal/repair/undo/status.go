@@ -40,8 +40,14 @@ type Repair struct {
 	DeletedRows string `json:"deleted_rows_file,omitempty"`
 	// LaterRows are those that the command deleted-rows has written.
 	LaterRows []string `json:"later_deleted_rows_files,omitempty"`
-	// RowsUnsaved: only the undo files have the deleted rows, and they were not declined.
-	RowsUnsaved bool `json:"deleted_rows_unsaved,omitempty"`
+	// RowsFiles describes all these files as they were written.
+	RowsFiles []plan.RowsFile `json:"deleted_rows_files,omitempty"`
+	// RowsUnsaved: the deleted rows were not declined, and only the undo files are known to have
+	// them. A store cannot see the files, so this is true until LookAtRows has set RowsSavedIn.
+	RowsUnsaved bool   `json:"deleted_rows_unsaved,omitempty"`
+	RowsSavedIn string `json:"deleted_rows_saved_in,omitempty"`
+	// RawUnsaved counts the deleted entries of RawKV, unless they were declined.
+	RawUnsaved int64 `json:"raw_entries_unsaved,omitempty"`
 	// VoidedRows are the new names of these files after an undo.
 	VoidedRows []string `json:"voided_deleted_rows_files,omitempty"`
 	// SavedFiles and SavedBytes count the files in the backup. They are hard links: they take space

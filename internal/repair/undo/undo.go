@@ -39,7 +39,8 @@ type Options struct {
 	Plan *plan.Plan
 	// Force has the problems that a discard accepts.
 	Force map[string]bool
-	// ControlFS has the deleted-rows files that an undo makes void; may be nil.
+	// ControlFS has the deleted-rows files, which discard examines, and undo makes void. If it is
+	// nil, no file counts as saved.
 	ControlFS fsys.FS
 	// Detail applies to the results.
 	Detail Detail

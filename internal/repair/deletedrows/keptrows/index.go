@@ -12,7 +12,7 @@
 // These are copies, so the space of the undo files does not grow when TiKV compacts. After a small
 // rewind, and in a damaged store, the directory has the deleted and the previous versions, too.
 //
-// Open reads all this as a store. saved.go notes that the rows are saved elsewhere.
+// Open reads all this as a store. saved.go notes the files that were written from it.
 package keptrows
 
 import (

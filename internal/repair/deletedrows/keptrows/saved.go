@@ -6,32 +6,45 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 )
 
-// savedName is a file among the undo files. It lists the deleted-rows files that were made of them,
-// as paths of the control host. So discard learns of them on any machine.
-const savedName = "rows-saved.json"
+// noteName is the file with the Note, among the undo files.
+const noteName = "rows-saved.json"
 
-type savedNote struct {
-	Files []string `json:"files"`
+// Note has the facts about the deleted rows that are newer than the plan of their rewind.
+type Note struct {
+	// Files are those that the command deleted-rows has written.
+	Files []plan.RowsFile `json:"written,omitempty"`
+	// IsDeclined: the run that has changed the store had --deleted-rows none.
+	IsDeclined bool `json:"declined,omitempty"`
 }
 
-// ListSaved returns the files of NoteSaved. If the note cannot be read, there are none.
-func ListSaved(fs fsys.FS, tx *journal.Tx) []string {
-	var note savedNote
-	content, err := fsys.ReadFile(fs, fs.PathJoin(tx.Backup(), savedName), fsys.SmallFile)
-	if err != nil || json.Unmarshal(content, &note) != nil {
-		return nil
+// ReadNote returns the note of the rewind tx. If that cannot be read, it is empty.
+func ReadNote(fs fsys.FS, tx *journal.Tx) Note {
+	var stored struct {
+		Note
+		Paths []string `json:"files"` // of earlier releases
 	}
-	return note.Files
+	content, err := fsys.ReadFile(fs, fs.PathJoin(tx.Backup(), noteName), fsys.SmallFile)
+	if err != nil || json.Unmarshal(content, &stored) != nil {
+		return Note{}
+	}
+	for _, path := range stored.Paths {
+		stored.Files = append(stored.Files, plan.RowsFile{Path: path})
+	}
+	return stored.Note
 }
 
-// NoteSaved records durably that a file has the rows of the undo files of tx.
-func NoteSaved(fs fsys.FS, tx *journal.Tx, file string) error {
-	files := ListSaved(fs, tx)
-	if slices.Contains(files, file) {
-		return nil
+// AddToNote adds to the note of the rewind tx, durably.
+func AddToNote(fs fsys.FS, tx *journal.Tx, more Note) error {
+	n := ReadNote(fs, tx)
+	n.IsDeclined = n.IsDeclined || more.IsDeclined
+	for _, f := range more.Files {
+		if !slices.Contains(n.Files, f) {
+			n.Files = append(n.Files, f)
+		}
 	}
-	content, _ := json.Marshal(savedNote{append(files, file)}) // it has only strings
-	return fsys.ReplaceFile(fs, fs.PathJoin(tx.Backup(), savedName), ".tmp", content, tx.Backup())
+	content, _ := json.Marshal(n) // it has only strings, numbers and booleans
+	return fsys.ReplaceFile(fs, fs.PathJoin(tx.Backup(), noteName), ".tmp", content, tx.Backup())
 }

@@ -30,6 +30,8 @@ type Request struct {
 	Best []cluster.Span
 	// IsSmall allows a pass over the deleted versions.
 	IsSmall bool
+	// IsDeclined is that of the Note.
+	IsDeclined bool
 }
 
 // Source is a fenced store that has not changed yet. Its view has all unapplied log entries.
@@ -48,6 +50,11 @@ type Source struct {
 // nothing.
 func Write(ctx context.Context, from Source, r Request) error {
 	s := from.Store
+	if r.IsDeclined {
+		if err := AddToNote(s.FS, from.Tx, Note{IsDeclined: true}); err != nil {
+			return err
+		}
+	}
 	dir := dirOf(s.FS, from.Tx)
 	if there, err := fsys.Exists(s.FS, s.FS.PathJoin(dir, indexName)); err != nil {
 		return err

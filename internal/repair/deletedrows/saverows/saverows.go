@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -51,6 +52,8 @@ type Result struct {
 	BareStores []uint64 `json:"stores_with_bare_undo_files,omitempty"`
 	// UnprovenRows counts the rows whose previous version may be gone.
 	UnprovenRows int64 `json:"rows_without_before,omitempty"`
+	// RawEntries counts the deleted entries of RawKV, which the file cannot have.
+	RawEntries int64 `json:"raw_entries_not_saved,omitempty"`
 	// OtherRewinds are the ids of other rewinds whose rows are not saved yet.
 	OtherRewinds []string `json:"other_unsaved_rewinds,omitempty"`
 }
@@ -76,6 +79,16 @@ func (r *Result) Err() error {
 	return e
 }
 
+// RawErr returns an error if the rewind has deleted entries of RawKV. The rows can be complete.
+func (r *Result) RawErr() error {
+	if r.RawEntries == 0 {
+		return nil
+	}
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "save the deleted rows in", Path: r.File,
+		Reason: fmt.Sprintf("the file cannot have the %d deleted RawKV entries", r.RawEntries),
+		Advice: hint.Words("if you need them, keep the undo files")}
+}
+
 // Save writes the file of the newest rewind whose rows are not saved yet, or else of the newest
 // one. Stores that were added after that rewind may be among dirs.
 func Save(ctx context.Context, dirs []rpc.Client, o Options) (*Result, error) {
@@ -92,8 +105,9 @@ func Save(ctx context.Context, dirs []rpc.Client, o Options) (*Result, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	// A read-only store still gives its rows. Only discard needs the note.
-	for _, noted := range askNoteSaved.Try(ctx, s.rewound, s.result.File) {
+	// A read-only store still gives its rows. An incomplete file is noted, too: undo must void it.
+	s.written.IsIncomplete = s.result.Err() != nil
+	for _, noted := range askNoteSaved.Try(ctx, s.rewound, s.written) {
 		if noted.Err != nil {
 			rpc.Say(ctx, "warning: discard will not know that the rows of %s are saved: %v",
 				noted.Dir(), noted.Err)
@@ -110,6 +124,7 @@ type saver struct {
 	rewound []rpc.Client
 	files   []*undoFiles
 	result  Result
+	written plan.RowsFile
 }
 
 func (s *saver) chooseRewind(ctx context.Context) error {
@@ -138,10 +153,10 @@ func (s *saver) chooseRewind(ctx context.Context) error {
 			Reason: "there are no undo files of a rewind, or it is undone",
 			Advice: hint.Say("`status %D`", dirsOf(s.dirs))}
 	}
-	slices.SortStableFunc(rewinds,
-		func(a, b *undo.Repair) int { return cmp.Compare(b.Started, a.Started) })
-	chosen := rewinds[max(0,
-		slices.IndexFunc(rewinds, func(b *undo.Repair) bool { return b.RowsUnsaved }))]
+	undo.LookAtRows(s.File.FS, statuses, undo.FullLook)
+	chosen := slices.MaxFunc(rewinds, func(a, b *undo.Repair) int {
+		return cmp.Or(urgencyOf(a)-urgencyOf(b), cmp.Compare(a.Started, b.Started))
+	})
 	r := &s.result
 	r.RepairID, r.ToTS, r.ToTime = chosen.RepairID, chosen.ToTS, chosen.ToTS.RFC3339()
 	for i, dir := range statuses {
@@ -154,6 +169,18 @@ func (s *saver) chooseRewind(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// urgencyOf ranks a rewind. One that has given an incomplete file may never give another, so it
+// must not keep the others waiting.
+func urgencyOf(b *undo.Repair) int {
+	switch {
+	case !b.RowsUnsaved:
+		return 0
+	case slices.ContainsFunc(b.RowsFiles, func(f plan.RowsFile) bool { return f.IsIncomplete }):
+		return 1
+	}
+	return 2
 }
 
 func dirsOf(stores []rpc.Client) (dirs []string) {
@@ -216,7 +243,9 @@ func (s *saver) write(ctx context.Context) (err error) {
 	if err != nil || job.Count.Damage != nil {
 		return cmp.Or(err, job.Count.Damage)
 	}
-	r.File, err = job.NewFile(ctx, s.File).Save()
+	file := job.NewFile(ctx, s.File)
+	r.File, err = file.Save()
+	s.written, r.RawEntries = file.Describe(r.File), s.files[0].RawEntries
 	r.Lines, r.Doubts, r.UnprovenRows = job.Count.Lines(), job.ListDoubts(), job.Previous.Unproven
 	return err
 }

@@ -53,6 +53,7 @@ type undoFiles struct {
 	Note           plan.RowsNote
 	Stores, Failed []uint64
 	Until          mvcc.TS
+	RawEntries     int64
 }
 
 // askOpen opens the undo files of the repair with an id.
@@ -92,7 +93,7 @@ func (s *store) describePlan(u *undoFiles) error {
 	if err != nil { // the first release has rewound a single store without a plan
 		p = &plan.Plan{Alone: true}
 	}
-	u.Failed, u.Until = p.FailedStores, p.Floors.TSO
+	u.Failed, u.Until, u.RawEntries = p.FailedStores, p.Floors.TSO, p.DeletedRawEntries()
 	u.Note = *cmp.Or(p.RowsNote, &plan.RowsNote{Doubts: deletedrows.FindDoubts(p, false),
 		ComparesPrevious: true})
 	for _, part := range p.Stores {
@@ -123,9 +124,9 @@ func (s *store) serve(context.Context, rpc.Empty) (rpc.Empty, error) {
 	return rpc.Empty{}, nil
 }
 
-// askNoteSaved notes among the undo files that a file has their rows.
+// askNoteSaved notes a file among the undo files from which it was written.
 var askNoteSaved = rpc.New("rows/note-saved", (*store).noteSaved)
 
-func (s *store) noteSaved(_ context.Context, file string) (rpc.Empty, error) {
-	return rpc.Empty{}, keptrows.NoteSaved(s.fs, s.tx, file)
+func (s *store) noteSaved(_ context.Context, f plan.RowsFile) (rpc.Empty, error) {
+	return rpc.Empty{}, keptrows.AddToNote(s.fs, s.tx, keptrows.Note{Files: []plan.RowsFile{f}})
 }
