@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -187,7 +188,7 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 			func(ctx context.Context, _ int, m *cluster.Member) error {
 				r := keptrows.Request{Info: m.Info, IsSmall: isSmall, IsDeclined: d.declinesRows()}
 				if !d.mode.onePart {
-					r.Best = c.SpansWhereBest(m)
+					r.Best = newer.SpansWhereBest(c, m)
 				}
 				return agent.KeepRows.Do(ctx, m, r)
 			})

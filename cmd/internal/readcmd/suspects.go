@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -16,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -115,12 +117,32 @@ func findSpansToRead(ctx context.Context, stores []rpc.Client,
 		spans = r.findSpans(c)
 	}
 	if r.since != 0 && c.Raw.Versioned() {
-		if spans, err = export.NarrowToDisputed(ctx, c, r.since, spans); err != nil {
+		if spans, err = narrowToDisputed(ctx, c, r.since, spans); err != nil {
 			return nil, err
 		}
 	}
 	// Open has applied log entries in memory. Take them back, so that it can be called again.
 	return keyrange.NonEmptyUnion(spans), cluster.Reset(ctx, stores)
+}
+
+// narrowToDisputed returns the parts of some spans in which the replicas must be compared for a
+// read of the changes after since; nil spans are all keys. Such a read skips old SSTs, and so does
+// this search. The result always has the schemas, because their old versions name the tables.
+func narrowToDisputed(ctx context.Context, c *cluster.Cluster, since mvcc.TS,
+	spans []cluster.Span) ([]cluster.Span, error) {
+	if spans == nil {
+		spans = []cluster.Span{c.Span(nil, nil)}
+	}
+	list, err := newer.Than(ctx, c, since)
+	if err != nil {
+		return spans, errs.IgnoreUnreadable(err)
+	}
+	disputed, err := list.FindDisputed(ctx, spans)
+	if err != nil {
+		return spans, errs.IgnoreUnreadable(err)
+	}
+	schemas, err := export.SchemaSpans(ctx, list.Snapshot)
+	return append(disputed, schemas...), err
 }
 
 // warnOfOddStores warns of each store that contradicts a trusted majority.

@@ -127,7 +127,7 @@ func (c *Cluster) CatchUp(ctx context.Context, lags []*Lag) error {
 // applyAnswer copies a store's answer into the lag and its replica, and makes merged replicas
 // tombstones. The target of a merge inherits the gaps of the source, and the children of a split
 // those of their parent.
-func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]storeReplica) {
+func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]StoreReplica) {
 	p, now := l.Replica, r.Replica
 	p.Region, p.State, p.Record = now.Region, now.State, now.Record
 	if now.Index > p.Index {
@@ -139,7 +139,7 @@ func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]storeReplica) {
 	l.Shortfall, l.Born, l.Merged = r.Shortfall, r.Born, len(r.Merged) > 0
 	for _, id := range r.Merged {
 		for _, source := range regions[id] {
-			if source.on != l.On {
+			if source.On != l.On {
 				continue
 			}
 			source.State = raftstate.Tombstone
@@ -157,7 +157,7 @@ func (l *Lag) applyAnswer(r CaughtUp, regions map[uint64][]storeReplica) {
 // fetchLogs returns the logs of the other replicas for the first lags, at least for one. The log of
 // Lag.Ahead comes first.
 func (c *Cluster) fetchLogs(ctx context.Context, lags []*Lag,
-	regions map[uint64][]storeReplica) ([][]Log,
+	regions map[uint64][]StoreReplica) ([][]Log,
 	error) {
 	// ranges has the questions for each store, and lagIndexes the position in lags of each
 	// question.
@@ -167,10 +167,10 @@ func (c *Cluster) fetchLogs(ctx context.Context, lags []*Lag,
 		// the applied index, because a leader may apply entries before it has logged them.
 		id, shared := l.Replica.Region.ID, min(l.Replica.Index, l.Replica.Last)
 		for _, p := range regions[id] {
-			if p.on != l.On {
-				ranges[p.on] = append(ranges[p.on],
+			if p.On != l.On {
+				ranges[p.On] = append(ranges[p.On],
 					LogRange{Region: id, First: shared, Last: l.Index})
-				lagIndexes[p.on] = append(lagIndexes[p.on], i)
+				lagIndexes[p.On] = append(lagIndexes[p.On], i)
 			}
 		}
 	}
@@ -214,16 +214,16 @@ func (c *Cluster) catchUpBestReplicas(ctx context.Context) error {
 	regions := c.byRegion()
 	for _, id := range slices.Sorted(maps.Keys(regions)) {
 		all := regions[id]
-		usable := slices.DeleteFunc(slices.Clone(all), func(p storeReplica) bool {
-			return !p.hasRows() || p.hasUnknownRows()
+		usable := slices.DeleteFunc(slices.Clone(all), func(p StoreReplica) bool {
+			return !p.hasRows() || p.HasUnknownRows()
 		})
 		if len(usable) < 2 {
 			continue
 		}
 		best := slices.MaxFunc(usable,
-			func(a, b storeReplica) int { return a.rank(all).Compare(b.rank(all)) })
+			func(a, b StoreReplica) int { return a.rank(all).Compare(b.rank(all)) })
 		if p, index := furthestReplica(best, all); p.Gaps != "" && index > best.Index {
-			lags = append(lags, &Lag{On: best.on, Replica: best.Replica, Ahead: p.on, Index: index})
+			lags = append(lags, &Lag{On: best.On, Replica: best.Replica, Ahead: p.On, Index: index})
 		}
 	}
 	return c.CatchUp(ctx, lags)
@@ -232,7 +232,7 @@ func (c *Cluster) catchUpBestReplicas(ctx context.Context) error {
 // furthestReplica tells whether a region has come further than its best replica. It returns the
 // replica that knows of the highest index, and that index. Usually that is a commit index. If no
 // replica knows of an entry after best.Index, it returns best and best.Index.
-func furthestReplica(best storeReplica, all []storeReplica) (storeReplica, uint64) {
+func furthestReplica(best StoreReplica, all []StoreReplica) (StoreReplica, uint64) {
 	out, most := best, best.Index
 	for _, p := range all {
 		index := p.Committed

@@ -55,7 +55,7 @@ func (s *Snapshot) Changes(ctx context.Context, from *Snapshot, spans []Span, st
 func (l *Local) writeChanges(ctx context.Context, q ChangeQuery, w io.Writer) error {
 	ph := progress.Begin(l.store.FS, "comparing rows").Needs(progress.Bytes, 0, "")
 	defer ph.End()
-	out := newEncoder(w)
+	out := NewEncoder(w)
 	for _, s := range q.Spans {
 		if err := l.writeSpanChanges(ctx, q, s, ph.Meter, out); err != nil {
 			return err
@@ -91,10 +91,10 @@ func (s *rowsAtTime) next() (err error) {
 // writeSpanChanges merges the rows of one span at q.From and at q.T, and writes those that differ.
 // A changed row takes two records: kindOld, then kindPut.
 func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *scan.Meter,
-	out encoder) (err error) {
+	out Encoder) (err error) {
 	var views [2]*scan.View
 	for i, t := range []mvcc.TS{q.From, q.T} {
-		if views[i], err = l.view(t); err != nil {
+		if views[i], err = l.View(t); err != nil {
 			return err
 		}
 	}
@@ -121,12 +121,12 @@ func (l *Local) writeSpanChanges(ctx context.Context, q ChangeQuery, s Span, m *
 			return err
 		}
 	}
-	return out.endSpan()
+	return out.EndSpan()
 }
 
 // writeNextChange takes the smallest key that is left, writes its row if that differs, and advances
 // the sides that have the key.
-func writeNextChange(was, now *rowsAtTime, out encoder) error {
+func writeNextChange(was, now *rowsAtTime, out Encoder) error {
 	order := bytes.Compare(was.Key, now.Key)
 	// A side that has ended sorts last.
 	if !now.more {

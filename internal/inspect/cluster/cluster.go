@@ -44,9 +44,9 @@ type Cluster struct {
 	unread      []Span // of the Options
 	// rankReplicas sets regions, ranges and layers. regions returns all replicas by region id. Few
 	// callers need that map, so the first one makes it.
-	regions func() map[uint64][]storeReplica
+	regions func() map[uint64][]StoreReplica
 	// ranges divides the key space, in key order, and has the replicas of each range.
-	ranges []rankedRange
+	ranges []RankedRange
 	// layers[0] gives each key to its best replica, layers[1] to the second best, and so on.
 	layers [][]servedRange
 }
@@ -60,22 +60,28 @@ type Member struct {
 	*Info
 }
 
-// storeReplica is a replica with the store that has it. It can serve the keys of its region, and
+// StoreReplica is a replica with the store that has it. It can serve the keys of its region, and
 // those that splits have cut off in memory.
-type storeReplica struct {
+type StoreReplica struct {
 	*Replica
-	on *Member
+	On *Member
 }
 
-// rankedRange is a range with the replicas that have its rows.
-type rankedRange struct {
+// RankedRange is a range with the replicas that have its rows.
+type RankedRange struct {
 	Span
 	// replicas has at most one replica of each store, the best one first.
-	replicas []storeReplica
-	// holders begins with replicas, and adds the other ones of last resort. Nobody may read rows
+	replicas []StoreReplica
+	// Holders begins with replicas, and adds the other ones of last resort. Nobody may read rows
 	// from these, but each committed version that they have is a true one.
-	holders []storeReplica
+	Holders []StoreReplica
 }
+
+// Readable returns the replicas from which rows may be read, the best one first.
+func (r RankedRange) Readable() []StoreReplica { return r.replicas }
+
+// Ranges divides the key space, in key order.
+func (c *Cluster) Ranges() []RankedRange { return c.ranges }
 
 // servedRange is a range with the store that serves it; nil: there is none.
 type servedRange struct {
@@ -227,16 +233,16 @@ func (c *Cluster) Each(ctx context.Context,
 }
 
 // byRegion returns all replicas by region id, in the order of Members.
-func (c *Cluster) byRegion() map[uint64][]storeReplica {
+func (c *Cluster) byRegion() map[uint64][]StoreReplica {
 	atLeast := 0
 	for _, m := range c.Members {
 		atLeast = max(atLeast, len(m.Replicas))
 	}
-	out := make(map[uint64][]storeReplica, atLeast)
+	out := make(map[uint64][]StoreReplica, atLeast)
 	for _, m := range c.Members {
 		for i := range m.Replicas {
 			if p := &m.Replicas[i]; p.Region.ID != 0 {
-				out[p.Region.ID] = append(out[p.Region.ID], storeReplica{p, m})
+				out[p.Region.ID] = append(out[p.Region.ID], StoreReplica{p, m})
 			}
 		}
 	}
@@ -246,9 +252,9 @@ func (c *Cluster) byRegion() map[uint64][]storeReplica {
 // hasRows tells whether a replica has any rows that clients could read.
 func (r *Replica) hasRows() bool { return !r.Witness && r.State != raftstate.Unavailable }
 
-// hasUnknownRows tells whether nobody knows which rows a replica has. TiKV deletes the old rows
+// HasUnknownRows tells whether nobody knows which rows a replica has. TiKV deletes the old rows
 // before it applies a snapshot.
-func (r *Replica) hasUnknownRows() bool { return r.State == raftstate.Applying || r.NoApplyState }
+func (r *Replica) HasUnknownRows() bool { return r.State == raftstate.Applying || r.NoApplyState }
 
 // rank returns the facts by which package report compares p with other replicas. all are the
 // replicas of its region.
@@ -256,12 +262,12 @@ func (r *Replica) hasUnknownRows() bool { return r.State == raftstate.Applying |
 // A replica is a last resort if its rows are unknown, or if a recovery may have created it empty
 // (Blank). It is abandoned if another replica shows that an earlier repair has continued the region
 // without it.
-func (p storeReplica) rank(all []storeReplica) report.Rank {
-	lastResort := p.hasUnknownRows() || p.Blank
-	abandoned := slices.ContainsFunc(all, func(o storeReplica) bool {
+func (p StoreReplica) rank(all []StoreReplica) report.Rank {
+	lastResort := p.HasUnknownRows() || p.Blank
+	abandoned := slices.ContainsFunc(all, func(o StoreReplica) bool {
 		return report.Outlived(&p.Region, &o.Region)
 	})
-	return report.Rank{StoreID: p.on.StoreID, Region: &p.Region, LastResort: lastResort,
+	return report.Rank{StoreID: p.On.StoreID, Region: &p.Region, LastResort: lastResort,
 		Gaps: p.Gaps != "", Outvoted: p.outvoted, Term: p.Term, Index: p.Index,
 		Abandoned: abandoned}
 }
@@ -270,10 +276,10 @@ func (p storeReplica) rank(all []storeReplica) report.Rank {
 // and layers. A replica of last resort is used only if it is the best one of its range.
 func (c *Cluster) rankReplicas() {
 	regions := c.byRegion()
-	ranks, replicas := make([]report.Rank, 0, len(regions)), make([]storeReplica, 0, len(regions))
+	ranks, replicas := make([]report.Rank, 0, len(regions)), make([]StoreReplica, 0, len(regions))
 	for _, m := range c.Members {
 		for i := range m.Replicas {
-			p := storeReplica{&m.Replicas[i], m}
+			p := StoreReplica{&m.Replicas[i], m}
 			if !p.hasRows() {
 				continue
 			}
@@ -299,18 +305,18 @@ func (c *Cluster) rankReplicas() {
 	}
 	// List the replicas of each range, the best first, and at most one of each store.
 	depth, spans := 1, report.RankSpans(ranks)
-	c.regions, c.ranges = sync.OnceValue(c.byRegion), make([]rankedRange, 0, len(spans))
+	c.regions, c.ranges = sync.OnceValue(c.byRegion), make([]RankedRange, 0, len(spans))
 	for _, s := range spans {
-		r := rankedRange{Span: scan.SpanOf(s.Start, s.End)}
+		r := RankedRange{Span: scan.SpanOf(s.Start, s.End)}
 		usable := 0
 		for n, i := range s.Replicas {
-			onSameStore := func(o storeReplica) bool { return o.on == replicas[i].on }
-			if !slices.ContainsFunc(r.holders, onSameStore) {
-				r.holders = append(r.holders, replicas[i])
+			onSameStore := func(o StoreReplica) bool { return o.On == replicas[i].On }
+			if !slices.ContainsFunc(r.Holders, onSameStore) {
+				r.Holders = append(r.Holders, replicas[i])
 				usable += replicastate.Btoi(n == 0 || !ranks[i].LastResort)
 			}
 		}
-		r.replicas = r.holders[:usable:usable] // those of last resort rank last
+		r.replicas = r.Holders[:usable:usable] // those of last resort rank last
 		c.preferIntactStore(r)
 		c.ranges, depth = append(c.ranges, r), max(depth, len(r.replicas))
 	}
@@ -322,7 +328,7 @@ func (c *Cluster) rankReplicas() {
 		for _, r := range c.ranges {
 			p := servedRange{Span: r.Span}
 			if layer < len(r.replicas) {
-				p.on = r.replicas[layer].on
+				p.on = r.replicas[layer].On
 			}
 			if n := len(parts) - 1; n >= 0 && parts[n].on == p.on {
 				parts[n].End = p.End

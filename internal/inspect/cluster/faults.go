@@ -101,32 +101,32 @@ func (s *Snapshot) findDependentKeys(m *Member, damaged []*Member) (keys []Span)
 }
 
 // mayBeOn tells whether a store has a replica of the range, or may have lost the records of one.
-func (r rankedRange) mayBeOn(m *Member) bool {
+func (r RankedRange) mayBeOn(m *Member) bool {
 	if len(r.replicas) == 0 || m.StoreID == 0 {
 		return true
 	}
 	_, isPeer := r.replicas[0].Region.PeerOn(m.StoreID)
-	return isPeer || slices.ContainsFunc(r.holders, func(p storeReplica) bool { return p.on == m })
+	return isPeer || slices.ContainsFunc(r.Holders, func(p StoreReplica) bool { return p.On == m })
 }
 
 // isIndependentOf tells whether the range needs none of some stores: it is not read from them, and
 // each quorum has a voter on another given store. These voters then have each committed write.
-func (r rankedRange) isIndependentOf(stores []*Member) bool {
+func (r RankedRange) isIndependentOf(stores []*Member) bool {
 	others := r.without(stores)
 	return len(others.replicas) > 0 && others.replicas[0] == r.replicas[0] &&
 		!others.lacksMajority()
 }
 
-// without returns the range as it would be if some stores were not given. It has no holders.
-func (r rankedRange) without(stores []*Member) rankedRange {
-	return rankedRange{Span: r.Span, replicas: slices.DeleteFunc(slices.Clone(r.replicas),
-		func(p storeReplica) bool { return slices.Contains(stores, p.on) })}
+// without returns the range as it would be if some stores were not given. It has no Holders.
+func (r RankedRange) without(stores []*Member) RankedRange {
+	return RankedRange{Span: r.Span, replicas: slices.DeleteFunc(slices.Clone(r.replicas),
+		func(p StoreReplica) bool { return slices.Contains(stores, p.On) })}
 }
 
 // preferIntactStore takes a range away from a damaged store, if the other stores can prove its
 // rows. Otherwise the ranking stays, because the damaged store may have the newest rows.
-func (c *Cluster) preferIntactStore(r rankedRange) {
-	if len(r.replicas) == 0 || !slices.Contains(c.damaged, r.replicas[0].on) {
+func (c *Cluster) preferIntactStore(r RankedRange) {
+	if len(r.replicas) == 0 || !slices.Contains(c.damaged, r.replicas[0].On) {
 		return
 	}
 	others := r.without(c.damaged)

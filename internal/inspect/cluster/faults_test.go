@@ -47,7 +47,7 @@ func TestKeysThatDependOnADamagedStore(t *testing.T) {
 		given, damaged, lagging := n%32, n/32%32, uint64(n/32/32)
 		s := fiveStores(given, damaged, lagging)
 		for i, voters := range []uint{0b00111, 0b11100} {
-			at := slices.IndexFunc(s.ranges, func(r rankedRange) bool {
+			at := slices.IndexFunc(s.ranges, func(r RankedRange) bool {
 				return r.Has([][]byte{[]byte("za"), []byte("zx")}[i])
 			})
 			r, isProven := s.ranges[at], bits.OnesCount(voters&given&^damaged) >= 2

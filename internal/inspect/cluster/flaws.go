@@ -129,12 +129,12 @@ func (f Flaw) isContinuedBy(next Flaw) bool {
 // knownFlaw returns the worst flaw of a range that the descriptions of its replicas show, without a
 // read of rows. It returns false if there is none, or only one of lagFlaws. The caller sets the
 // Span.
-func (c *Cluster) knownFlaw(r rankedRange) (Flaw, bool) {
+func (c *Cluster) knownFlaw(r RankedRange) (Flaw, bool) {
 	if len(r.replicas) == 0 {
 		return Flaw{Kind: Absent}, true
 	}
 	best := r.replicas[0]
-	f := Flaw{Kind: Gaps, Store: best.on.StoreID}
+	f := Flaw{Kind: Gaps, Store: best.On.StoreID}
 	// index is the last log entry that any replica of the region proves; other is that replica.
 	other, index := furthestReplica(best, c.regions()[best.Region.ID])
 	switch {
@@ -154,7 +154,7 @@ func (c *Cluster) knownFlaw(r rankedRange) (Flaw, bool) {
 			best.Index+1, best.Region.ID, best.Stopped)
 	case index > best.Index:
 		f.Kind, f.Reason = Lagging, fmt.Sprintf("it has region %d up to log entry %d, and store %d "+
-			"knows of entry %d", best.Region.ID, best.Index, other.on.StoreID, index)
+			"knows of entry %d", best.Region.ID, best.Index, other.On.StoreID, index)
 	default:
 		return Flaw{}, false
 	}
@@ -179,7 +179,7 @@ func flawsOfLags(lags *plan.Losses, kind FlawKind) (flaws []Flaw) {
 }
 
 // lagFlaws returns the flaws Unreached and Unproven in a part of the range r. A key has only one.
-func (s *Snapshot) lagFlaws(r rankedRange, part Span) (flaws []Flaw) {
+func (s *Snapshot) lagFlaws(r RankedRange, part Span) (flaws []Flaw) {
 	suspected, unproven := s.lags.suspected, s.lags.unproven
 	if !s.lags.isPlanned && r.lacksMajority() {
 		if s.T != mvcc.MaxTS {
@@ -206,9 +206,9 @@ func (s *Snapshot) lagFlaws(r rankedRange, part Span) (flaws []Flaw) {
 
 // lastRewind returns the latest T to which a store of the range was rewound; 0 if none was. The
 // cluster has continued with the rows that the store had then, so nothing is missing up to T.
-func (r rankedRange) lastRewind() (t mvcc.TS) {
+func (r RankedRange) lastRewind() (t mvcc.TS) {
 	for _, p := range r.replicas {
-		for _, rewind := range p.on.Rewinds {
+		for _, rewind := range p.On.Rewinds {
 			t = max(t, rewind.T)
 		}
 	}
@@ -220,19 +220,19 @@ func (r rankedRange) lastRewind() (t mvcc.TS) {
 //
 // The newest commit of the entire store counts, and not that of the region. A region without recent
 // writes would otherwise always seem to lag.
-func (r rankedRange) guessLag() Flaw {
+func (r RankedRange) guessLag() Flaw {
 	f := Flaw{Span: r.Span, Kind: Unreached}
 	for _, p := range r.replicas {
-		f.Reached = max(f.Reached, p.on.Newest)
+		f.Reached = max(f.Reached, p.On.Newest)
 	}
 	return f
 }
 
 // lacksMajority tells whether the voters without a replica here could have committed a write.
-func (r rankedRange) lacksMajority() bool {
+func (r RankedRange) lacksMajority() bool {
 	return replicastate.Quorum(&r.replicas[0].Region, func(peer raftstate.Peer) bool {
-		return !slices.ContainsFunc(r.replicas, func(p storeReplica) bool {
-			return p.on.StoreID == peer.StoreID
+		return !slices.ContainsFunc(r.replicas, func(p StoreReplica) bool {
+			return p.On.StoreID == peer.StoreID
 		})
 	})
 }

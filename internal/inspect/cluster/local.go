@@ -36,9 +36,6 @@ type Local struct {
 	Gaps func(scan.Region) (string, []keyrange.Span)
 	// WholeFrom is optional beside Gaps, and returns Replica.WholeFrom.
 	WholeFrom func(scan.Region) mvcc.TS
-	// ExistedAt is optional, and saves the lookups for NewerVersion.Existed. It is asked only about
-	// rows with an applied write record after t. row is a database key without a timestamp.
-	ExistedAt func(t mvcc.TS, row []byte) (existed, isKnown bool)
 	// Strays is optional. It returns regions of which the store has no record, but may have rows.
 	// They become replicas of last resort, and may overlap other replicas.
 	Strays func() []raftstate.Region
@@ -51,8 +48,8 @@ type Local struct {
 	// appliedSeq is the last sequence number before these entries.
 	appliedSeq uint64
 
-	// kept is set if the store consists of undo files.
-	kept *Kept
+	// given is set by AttachDescribed, and is the answer of describe.
+	given *Info
 
 	// raw is the form of the store's raw data. describe sets it.
 	raw scan.RawMode
@@ -66,7 +63,7 @@ type Local struct {
 	unreadValues atomic.Int64
 
 	mu sync.Mutex
-	// views has one view for each time of a read. resolve and view add them.
+	// views has one view for each time of a read. resolve and View add them.
 	views map[mvcc.TS]*scan.View
 	// counted has the transactions of the last countVersions, by start_ts.
 	counted map[mvcc.TS]*Transaction
@@ -80,6 +77,19 @@ func Attach(to *rpc.Local, s *scan.Store, threads int) *Local {
 	to.Attach(l)
 	return l
 }
+
+// AttachDescribed is Attach for an excerpt of a store, which has no region records and no raft
+// logs. info and appliedSeq are those that the entire store had.
+func AttachDescribed(to *rpc.Local, s *scan.Store, info *Info, appliedSeq uint64) {
+	l := Attach(to, s, 1)
+	l.given, l.raw, l.appliedSeq = info, info.Raw, appliedSeq
+}
+
+// Store returns the store, with the log entries that were applied in memory.
+func (l *Local) Store() *scan.Store { return l.store }
+
+// AppliedSeq returns the last sequence number before these entries.
+func (l *Local) AppliedSeq() uint64 { return l.appliedSeq }
 
 // dataFamilies are the column families with the rows of clients.
 var dataFamilies = []string{scan.CFWrite, scan.CFDefault, scan.CFLock}
@@ -95,9 +105,8 @@ type describeQuery struct {
 
 // describe returns the store with its replicas. It must be the first question.
 func (l *Local) describe(_ context.Context, q describeQuery) (_ *Info, err error) {
-	if k := l.kept; k != nil {
-		l.raw, l.appliedSeq = k.Info.Raw, k.AppliedSeq
-		return k.Info, nil
+	if l.given != nil {
+		return l.given, nil
 	}
 	s := l.store
 	l.rollBack, l.appliedSeq = s.Savepoint(), s.DB.LastSeq
@@ -361,8 +370,8 @@ func (l *Local) resolve(_ context.Context, r Resolution) (rpc.Empty, error) {
 	return rpc.Empty{}, err
 }
 
-// view returns the rows at t. Without a call of resolve, it ignores all locks.
-func (l *Local) view(t mvcc.TS) (_ *scan.View, err error) {
+// View returns the rows at t. Without a call of resolve, it ignores all locks.
+func (l *Local) View(t mvcc.TS) (_ *scan.View, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.views[t] == nil {

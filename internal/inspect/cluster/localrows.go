@@ -61,13 +61,13 @@ type rowSink interface {
 	// after the start of that span.
 	addDamage(Span) error
 	addRow(*Row) error
-	// endSpan comes after each span.
-	endSpan() error
+	// EndSpan comes after each span.
+	EndSpan() error
 }
 
 // read passes the rows of the spans to a sink. Ascending spans share their iterators.
 func (l *Local) read(ctx context.Context, q Query, to rowSink) error {
-	v, err := l.view(q.T)
+	v, err := l.View(q.T)
 	if err != nil {
 		return err
 	}
@@ -118,7 +118,7 @@ func (l *Local) readAscending(ctx context.Context, v *scan.View, spans []Span,
 			if at == rowSpan {
 				break
 			}
-			if err := to.endSpan(); err != nil {
+			if err := to.EndSpan(); err != nil {
 				return err
 			}
 			d.told = false
@@ -188,7 +188,7 @@ func (l *Local) spansWithHiddenRows() []Span {
 
 // writeRows writes the rows of each span.
 func (l *Local) writeRows(ctx context.Context, q RowQuery, w io.Writer) error {
-	to := &rowStream{encoder: newEncoder(w), rowsLeft: q.Limit, spansLeft: len(q.Spans)}
+	to := &rowStream{Encoder: NewEncoder(w), rowsLeft: q.Limit, spansLeft: len(q.Spans)}
 	err := l.read(ctx, q.Query, to)
 	if errors.Is(err, errEnough) {
 		err = to.endRemainingSpans()
@@ -198,7 +198,7 @@ func (l *Local) writeRows(ctx context.Context, q RowQuery, w io.Writer) error {
 
 // rowStream is the rowSink of writeRows: it encodes the rows for a Reader.
 type rowStream struct {
-	encoder
+	Encoder
 	// rowsLeft is how many more rows RowQuery.Limit allows; 0 or less: no limit. spansLeft counts
 	// the spans whose end is not written yet.
 	rowsLeft, spansLeft int
@@ -211,7 +211,7 @@ func (s *rowStream) addDamage(damaged Span) error {
 }
 
 func (s *rowStream) addRow(r *Row) error {
-	if err := s.encoder.writeRow(r); err != nil {
+	if err := s.Encoder.WriteRow(r); err != nil {
 		return err
 	}
 	if r.Err != nil {
@@ -223,15 +223,15 @@ func (s *rowStream) addRow(r *Row) error {
 	return nil
 }
 
-func (s *rowStream) endSpan() error {
+func (s *rowStream) EndSpan() error {
 	s.spansLeft--
-	return s.encoder.endSpan()
+	return s.Encoder.EndSpan()
 }
 
 // endRemainingSpans completes a stream that has reached its limit of rows.
 func (s *rowStream) endRemainingSpans() error {
 	for s.spansLeft > 0 {
-		if err := s.endSpan(); err != nil {
+		if err := s.EndSpan(); err != nil {
 			return err
 		}
 	}
@@ -295,4 +295,4 @@ type counter struct{ Tally }
 
 func (c *counter) addDamage(Span) error { c.Damaged = true; return nil }
 func (c *counter) addRow(r *Row) error  { c.Add(r); return nil }
-func (c *counter) endSpan() error       { return nil }
+func (c *counter) EndSpan() error       { return nil }

@@ -74,6 +74,11 @@ func (c *Cluster) At(ctx context.Context, t mvcc.TS) (*Snapshot, error) {
 	return c.resolveLocks(ctx, t, 0)
 }
 
+// AtEnd is At for the end of time, and for a reader of only the versions after a time.
+func (c *Cluster) AtEnd(ctx context.Context, after mvcc.TS) (*Snapshot, error) {
+	return c.resolveLocks(ctx, mvcc.MaxTS, after)
+}
+
 // resolveLocks implements At. It may miss a commit up to after, if the primary key lacks it.
 func (c *Cluster) resolveLocks(ctx context.Context, t, after mvcc.TS) (*Snapshot, error) {
 	s := &Snapshot{Cluster: c, T: t, commitsAfter: after}

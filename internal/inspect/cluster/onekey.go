@@ -22,7 +22,7 @@ type KeyReplica struct {
 	Index uint64
 }
 
-func (c *Cluster) replicasOfKey(user []byte) []storeReplica {
+func (c *Cluster) replicasOfKey(user []byte) []StoreReplica {
 	return keyrange.Overlapping(c.ranges, keySpan(c.Key(user)))[0].replicas
 }
 
@@ -51,15 +51,15 @@ func (c *Cluster) ReadReplicas(ctx context.Context, q describe.KeyQuery) (_ []Ke
 	all := []KeyReplica{best}
 	q.PastDamage = true
 	for _, r := range c.replicasOfKey(user) {
-		if r.on == best.On {
+		if r.On == best.On {
 			all[0].Index = r.Index
 			continue
 		}
-		found, err := askKey.Of(ctx, r.on, q)
+		found, err := askKey.Of(ctx, r.On, q)
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, KeyReplica{found, r.on, r.Index})
+		all = append(all, KeyReplica{found, r.On, r.Index})
 	}
 	return all, nil
 }
@@ -137,8 +137,8 @@ func (e *quorumEvidence) Here(user []byte) bool {
 	region := replicas[0].Region
 	var given, missing []uint64
 	for _, p := range region.Peers {
-		isGiven := slices.ContainsFunc(replicas, func(r storeReplica) bool {
-			return r.on.StoreID == p.StoreID && (e.countsRunning || r.on.AsOf.IsZero())
+		isGiven := slices.ContainsFunc(replicas, func(r StoreReplica) bool {
+			return r.On.StoreID == p.StoreID && (e.countsRunning || r.On.AsOf.IsZero())
 		})
 		switch {
 		case p.Role == raftstate.Learner:

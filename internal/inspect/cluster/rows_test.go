@@ -211,7 +211,7 @@ func (s *scripted) Ask(ctx context.Context, c rpc.Call) error {
 		return s.described.Ask(ctx, c)
 	}
 	s.calls.Add(1)
-	out := newEncoder(c.Out)
+	out := NewEncoder(c.Out)
 	for _, span := range q.Spans {
 		for rest := []byte(s.rows); len(rest) > 0; rest = rest[1:] {
 			r := Row{Value: fmt.Append(nil, s.info.StoreID)}
@@ -229,10 +229,10 @@ func (s *scripted) Ask(ctx context.Context, c rpc.Call) error {
 				r.Err, rest = errs.Corruptf("file", 0, "bad block"), rest[1:]
 			}
 			if r.Key = rest[:1]; span.Has(mvcc.LockKey(r.Key)) {
-				_ = out.writeRow(&r)
+				_ = out.WriteRow(&r)
 			}
 		}
-		_ = out.endSpan()
+		_ = out.EndSpan()
 	}
 	return out.Flush()
 }

@@ -52,8 +52,6 @@ var (
 		func(q HistoryQuery, a Counts) bool {
 			return len(a.Buckets) == q.Buckets
 		})
-	askNewerSums = rpc.New("read/newer-sums", (*Local).sumNewer).Checked(
-		func(q newerQuery, a []uint64) bool { return len(a) == len(q.Spans) })
 	askTransactions = rpc.New("read/transactions", (*Local).countedTransactions)
 	askKey          = rpc.New("read/key", (*Local).readKey).Checked(rpc.NotNil)
 	// AskKeys returns the records of user keys.
@@ -63,7 +61,6 @@ var (
 	askRows     = rpc.NewStream("read/rows", rpc.Writes((*Local).writeRows))
 	askVersions = rpc.NewStream("read/versions", rpc.Writes((*Local).writeVersions))
 	askChanges  = rpc.NewStream("read/changes", rpc.Writes((*Local).writeChanges))
-	askNewer    = rpc.NewStream("read/newer", rpc.Writes((*Local).writeNewer))
 )
 
 // Query selects the keys of Spans, as a reader at T sees them.

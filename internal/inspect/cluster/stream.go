@@ -51,14 +51,15 @@ type Row struct {
 	Err error
 }
 
-// encoder writes a stream. The first error stays, so callers may check only the last call.
-type encoder struct{ *bufio.Writer }
+// Encoder writes a stream. The first error stays, so callers may check only the last call.
+type Encoder struct{ *bufio.Writer }
 
 const streamBuffer = 64 << 10
 
-func newEncoder(w io.Writer) encoder { return encoder{bufio.NewWriterSize(w, streamBuffer)} }
+// NewEncoder returns an Encoder that the caller must flush.
+func NewEncoder(w io.Writer) Encoder { return Encoder{bufio.NewWriterSize(w, streamBuffer)} }
 
-func (e encoder) writeRecord(kind byte, r *Row) error {
+func (e Encoder) writeRecord(kind byte, r *Row) error {
 	b := append(e.AvailableBuffer(), kind)
 	for _, n := range [...]uint64{uint64(r.CommitTS), uint64(r.StartTS), r.Expire,
 		uint64(len(r.Key)), uint64(len(r.Value))} {
@@ -69,8 +70,8 @@ func (e encoder) writeRecord(kind byte, r *Row) error {
 	return err
 }
 
-// writeRow writes a row with the kind that its fields call for.
-func (e encoder) writeRow(r *Row) (err error) {
+// WriteRow writes a row with the kind that its fields call for.
+func (e Encoder) WriteRow(r *Row) (err error) {
 	switch {
 	case r.Deleted:
 		return e.writeRecord(kindDelete, r)
@@ -84,7 +85,8 @@ func (e encoder) writeRow(r *Row) (err error) {
 	return e.writeRecord(kindUnreadable, &failed)
 }
 
-func (e encoder) endSpan() error { return e.writeRecord(kindEnd, &Row{}) }
+// EndSpan writes the record that ends a span.
+func (e Encoder) EndSpan() error { return e.writeRecord(kindEnd, &Row{}) }
 
 // Stream is the output of a call that runs in the background.
 type Stream struct {
@@ -130,8 +132,8 @@ func (s *Stream) Number() (uint64, error) {
 	return n, nil
 }
 
-// readNumbers fills a list with uvarints. It decodes those in the buffer in one step.
-func (s *Stream) readNumbers(list []uint64) (err error) {
+// ReadNumbers fills a list with uvarints. It decodes those in the buffer in one step.
+func (s *Stream) ReadNumbers(list []uint64) (err error) {
 	buffered, _ := s.Peek(s.Buffered())
 	used := 0
 	for ; len(list) > 0; list = list[1:] {
@@ -190,8 +192,8 @@ func (s *Stream) Malformed(why string) error {
 // record of kindDamage as a Flaw.
 const flawSize = 1 << 10
 
-// decoder reads the stream of one store.
-type decoder struct {
+// Decoder reads the stream of one store.
+type Decoder struct {
 	*Stream
 	// spansLeft counts the spans that streams.read has not finished yet.
 	spansLeft int
@@ -202,13 +204,25 @@ type decoder struct {
 	buf []byte
 }
 
+// NewDecoder is NewStream for a call that writes rows, and may be some buffers ahead of the reader.
+func NewDecoder(ctx context.Context, from rpc.Client, ahead int,
+	call func(context.Context, io.Writer) error) *Decoder {
+	return &Decoder{Stream: newStream(ctx, from, ahead, call)}
+}
+
+// ReadRow reads a row that is valid until the next call. It returns false at the end of a span.
+func (d *Decoder) ReadRow(r *Row) (bool, error) {
+	kind, err := d.next(r)
+	return err == nil && kind != kindEnd, err
+}
+
 // next reads one record into r, whose slices are valid until the next call.
-func (d *decoder) next(r *Row) (kind byte, err error) {
+func (d *Decoder) next(r *Row) (kind byte, err error) {
 	if kind, err = d.ReadByte(); err != nil {
 		return 0, d.explainEOF(err)
 	}
 	var head [5]uint64
-	if err := d.readNumbers(head[:]); err != nil {
+	if err := d.ReadNumbers(head[:]); err != nil {
 		return 0, err
 	}
 	commit, start, expiry, keyLen, valueLen := head[0], head[1], head[2], head[3], head[4]
@@ -236,14 +250,14 @@ func (d *decoder) next(r *Row) (kind byte, err error) {
 }
 
 // streams has the open stream of each store that takes part in a read.
-type streams map[*Member]*decoder
+type streams map[*Member]*Decoder
 
 // openStreams starts one call for all chunks of each store.
 func openStreams(ctx context.Context, chunks []Chunk,
 	call func(context.Context, *Member, []Span, io.Writer) error) streams {
 	all := streams{}
 	for m, mine := range SpansByStore(chunks) {
-		all[m] = &decoder{spansLeft: len(mine), Stream: NewStream(ctx, m,
+		all[m] = &Decoder{spansLeft: len(mine), Stream: NewStream(ctx, m,
 			func(ctx context.Context, w io.Writer) error { return call(ctx, m, mine, w) })}
 	}
 	return all

@@ -49,10 +49,10 @@ func (s *Snapshot) Versions(ctx context.Context, spans []Span, w Window,
 // writeVersions answers askVersions on the host of a store. It encodes the versions of each span
 // into w, followed by an end marker.
 func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) error {
-	out := newEncoder(w)
+	out := NewEncoder(w)
 	for _, s := range q.Spans {
-		readErr := l.eachVersion(ctx, q, s, nil, out.writeRow)
-		endErr := out.endSpan()
+		readErr := l.eachVersion(ctx, q, s, nil, out.WriteRow)
+		endErr := out.EndSpan()
 		if err := errors.Join(readErr, endErr); err != nil {
 			return err
 		}
@@ -113,7 +113,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		return nil
 	}
 	// Then the versions of committed transactions that are still locks.
-	v, err := l.view(q.T)
+	v, err := l.View(q.T)
 	if err != nil {
 		return err
 	}

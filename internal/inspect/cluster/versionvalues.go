@@ -63,7 +63,7 @@ func (v *versionValues) get(key []byte) (value []byte, loggedAt uint64, err erro
 	return value, 0, err
 }
 
-// LongValues reads long values as Newer.Each does. It is fastest if the keys ascend.
+// LongValues reads the values of versions at any key. It is fastest if the keys ascend.
 type LongValues struct{ versionValues }
 
 // NewLongValues returns a reader that the caller must close.
@@ -75,6 +75,9 @@ func NewLongValues(s *scan.Store) *LongValues {
 func (v *LongValues) Get(key []byte) (value []byte, loggedAt uint64, err error) {
 	return v.get(bytes.Clone(key))
 }
+
+// Fill is versionValues.fill.
+func (v *LongValues) Fill(r *Row, w mvcc.Write) error { return v.fill(r, w) }
 
 // Close closes the SSTs.
 func (v *LongValues) Close() error { return v.close() }

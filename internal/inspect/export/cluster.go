@@ -103,30 +103,16 @@ func Open(ctx context.Context, stores Stores, t mvcc.TS) (*Cluster, error) {
 	return &Cluster{Snapshot: s, known: stores.Known}, nil
 }
 
-// NarrowToDisputed returns the parts of some spans in which the replicas must be compared for a
-// read of the changes after since; nil spans are all keys. Such a read skips old SSTs, and so does
-// this search. The result always has the schemas, because their old versions name the tables.
-func NarrowToDisputed(ctx context.Context, c *cluster.Cluster, since mvcc.TS,
-	spans []cluster.Span) ([]cluster.Span, error) {
-	if spans == nil {
-		spans = []cluster.Span{c.Span(nil, nil)}
-	}
-	newer, err := c.NewerThan(ctx, since)
-	if err != nil {
-		return spans, errs.IgnoreUnreadable(err)
-	}
-	disputed, err := newer.FindDisputed(ctx, spans)
-	if err != nil {
-		return spans, errs.IgnoreUnreadable(err)
-	}
-	view := &Cluster{Snapshot: newer.Snapshot}
-	disputed = append(disputed, view.schemaSpans()...)
+// SchemaSpans returns the keys of the schemas of all keyspaces that damage does not hide.
+func SchemaSpans(ctx context.Context, s *cluster.Snapshot) ([]cluster.Span, error) {
+	view := &Cluster{Snapshot: s}
+	spans := view.schemaSpans()
 	keyspaces, err := view.Keyspaces(ctx)
 	for _, id := range keyspaces {
 		view.Keyspace(uint32(id))
-		disputed = append(disputed, view.schemaSpans()...)
+		spans = append(spans, view.schemaSpans()...)
 	}
-	return disputed, errs.IgnoreUnreadable(err)
+	return spans, errs.IgnoreUnreadable(err)
 }
 
 // Where limits the rows by their integer handle, or by the first column of a clustered primary key.

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
@@ -161,7 +162,8 @@ func (w *writer) attachReaders(local *rpc.Local, change *storeChange) {
 	tsbounds.Attach(local, change.Store)
 	rows := cluster.Attach(local, change.Store, change.threads)
 	tellGaps(rows, change.heal)
-	rows.ExistedAt, rows.Strays = change.existedAt, change.listStrays
+	rows.Strays = change.listStrays
+	local.Attach(newer.ExistedAt(change.existedAt))
 	local.Attach(reader{w, change, local})
 }
 

@@ -14,14 +14,14 @@ var _ = define(report.AskDeleteRanges, (*collector).readDeleteRanges)
 
 // readDeleteRanges returns the key ranges that TiDB has told GC to delete, each with the time of
 // its drop. After a DROP TABLE, for example, TiDB adds the range of the table as a row to a system
-// table. q selects the rows of these system tables, and eachKeptRow reads them as the repair will
-// leave them.
+// table. q selects the rows of these system tables, and eachRepairedRow reads them as the repair
+// will leave them.
 //
 // Every Put of a row counts, so a range is found even if TiDB has deleted its row since. Unreadable
 // rows are skipped.
 func (c *collector) readDeleteRanges(ctx context.Context, q report.KeptRows) (a report.DeleteRanges,
 	err error) {
-	_, err = c.eachKeptRow(ctx, q, func(r *keptRow) error {
+	_, err = c.eachRepairedRow(ctx, q, func(r *repairedRow) error {
 		for _, v := range r.versions {
 			if v.Type != mvcc.WritePut {
 				continue
@@ -32,7 +32,7 @@ func (c *collector) readDeleteRanges(ctx context.Context, q report.KeptRows) (a 
 			}
 			lower, upper, ts, err := tidb.ParseDeleteRange(r.user, value)
 			if err != nil {
-				return errUnreadable // eachKeptRow goes on with the next row
+				return errUnreadable // eachRepairedRow goes on with the next row
 			}
 			list, _ := tidb.SplitRow(r.user) // the id of the table that has this row
 			a.Ranges = append(a.Ranges, report.DeleteRange{TS: ts, List: list,

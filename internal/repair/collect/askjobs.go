@@ -21,7 +21,7 @@ func (c *collector) readJobs(ctx context.Context, q report.JobsQuery) (a report.
 		}
 	}
 	reader := tidb.NewJobs(tables)
-	_, err = c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
+	_, err = c.eachRepairedRow(ctx, q.KeptRows, func(r *repairedRow) error {
 		jobs, err := r.jobs(reader)
 		a.Jobs = append(a.Jobs, jobs...)
 		if table, _ := tidb.SplitRow(r.user); err != nil || table == 0 {
@@ -38,7 +38,7 @@ func (c *collector) readJobs(ctx context.Context, q report.JobsQuery) (a report.
 
 // jobs reads the versions of the row, the oldest first. A job begins with the first version that
 // shows it as open, and ends with the next one that does not. Unreadable versions are skipped.
-func (r *keptRow) jobs(reader *tidb.Jobs) (jobs []report.Job, _ error) {
+func (r *repairedRow) jobs(reader *tidb.Jobs) (jobs []report.Job, _ error) {
 	_, _, isTable := tidb.TableKey(r.user)
 	// Skip counters, and table definitions with a single version: these show no finished change.
 	_, _, _, isCounter := tidb.CounterKey(r.user)

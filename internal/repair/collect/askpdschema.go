@@ -15,7 +15,7 @@ var _ = define(report.AskPDSchema, (*collector).readPDSchema)
 func (c *collector) readPDSchema(ctx context.Context, q report.SchemaQuery) (placement.Schema,
 	error) {
 	var s placement.Schema
-	partial, err := c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
+	partial, err := c.eachRepairedRow(ctx, q.KeptRows, func(r *repairedRow) error {
 		value, err := r.at(q.At)
 		switch {
 		case err != nil:

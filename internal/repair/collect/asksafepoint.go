@@ -17,7 +17,7 @@ func (c *collector) readSafePoint(ctx context.Context,
 	q report.SafePointQuery) (a report.SavedSafePoint, _ error) {
 	var savedAt mvcc.TS
 	bootstrapped := false
-	partial, err := c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
+	partial, err := c.eachRepairedRow(ctx, q.KeptRows, func(r *repairedRow) error {
 		row, err := r.at(mvcc.MaxTS)
 		if err != nil || row == nil {
 			return err

@@ -17,7 +17,7 @@ var _ = define(report.AskSchema, (*collector).schemaAt)
 // schemaAt reads TiDB's databases, tables, id counters and open jobs as they were at q.At.
 func (c *collector) schemaAt(ctx context.Context, q report.SchemaQuery) (s report.Schema,
 	err error) {
-	var row *keptRow
+	var row *repairedRow
 	var written mvcc.TS // the commit of its version at q.At
 	schema := catalog.Catalog{
 		OnTable: func(t catalog.Table) error {
@@ -35,7 +35,7 @@ func (c *collector) schemaAt(ctx context.Context, q report.SchemaQuery) (s repor
 			}
 			s.Counters = append(s.Counters, counter)
 		}}
-	s.Partial, err = c.eachKeptRow(ctx, q.KeptRows, func(r *keptRow) error {
+	s.Partial, err = c.eachRepairedRow(ctx, q.KeptRows, func(r *repairedRow) error {
 		row, written = r, 0
 		for _, v := range r.versions {
 			if v.commit <= q.At {
@@ -64,7 +64,7 @@ func (c *collector) schemaAt(ctx context.Context, q report.SchemaQuery) (s repor
 
 // addFormerIDs adds the ids that only the versions of a definition before a time mention. Of a
 // version without its value, only the table counts: GC deletes the values first.
-func addFormerIDs(s *report.Schema, table int64, r *keptRow, at mvcc.TS) {
+func addFormerIDs(s *report.Schema, table int64, r *repairedRow, at mvcc.TS) {
 	current := slices.IndexFunc(r.versions, func(v version) bool { return v.commit <= at })
 	if current < 0 || current == len(r.versions)-1 {
 		return
@@ -88,7 +88,7 @@ func addFormerIDs(s *report.Schema, table int64, r *keptRow, at mvcc.TS) {
 
 // lastNumberAfter returns the last number that a counter has got after a time, even if it was then
 // deleted; nil if there is none. A number always fits into its write record.
-func lastNumberAfter(r *keptRow, ts mvcc.TS) *int64 {
+func lastNumberAfter(r *repairedRow, ts mvcc.TS) *int64 {
 	for _, v := range r.versions {
 		if v.commit <= ts {
 			break

@@ -15,7 +15,7 @@ import (
 
 // This file turns the versions into lines on several threads, and keeps their order:
 //
-//	Newer.Each ──► batches of versions ──► one goroutine for each batch ──► one writer
+//	newer.List ──► batches of versions ──► one goroutine for each batch ──► one writer
 
 // Content describes the lines of one rewind.
 type Content struct {

@@ -81,7 +81,7 @@ func encodePlainly(t *testing.T, c *Content, versions []cluster.Row) []byte {
 	return out.Bytes()
 }
 
-// randomVersions returns versions of keys of all forms, in the order of Newer.Each. Some values
+// randomVersions returns versions of keys of all forms, in the order of List.Each. Some values
 // fill more than a batch.
 func randomVersions(random *rand.Rand, at mvcc.TS) (versions []cluster.Row) {
 	pick := func(all ...string) string { return all[random.IntN(len(all))] }

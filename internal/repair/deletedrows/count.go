@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -47,7 +48,7 @@ type Count struct {
 	// PreviousBytes does the same for the values that these versions have replaced.
 	PreviousBytes int64 `json:"-"`
 	// Agreement has the ranges whose versions only one replica needs to send; may be nil.
-	Agreement *cluster.Agreement `json:"-"`
+	Agreement *newer.Agreement `json:"-"`
 	// Schema defines the tables of the versions, as far as it is known.
 	Schema Schema `json:"-"`
 	// SchemaChanges are those that the rewind reverts.
@@ -97,7 +98,7 @@ type CountOptions struct {
 func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o CountOptions) (*Count,
 	error) {
 	c := &counter{CountOptions: o, tables: map[tableID]bool{}}
-	query := cluster.NewerOptions{SizeLimit: o.SizeLimit}
+	query := newer.Options{SizeLimit: o.SizeLimit}
 	switch {
 	case o.ListAll || records.Records(len(stores)) <= MaxListed:
 		c.All, c.Once, c.Txns = keptBy(&records.All), keptBy(&records.Once), new(txn.Sample)
@@ -109,27 +110,27 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 	default:
 		c.All.Add(&records.All)
 		c.Once.Add(&records.Once)
-		query = cluster.NewerOptions{OnlyPending: true}
+		query = newer.Options{OnlyPending: true}
 	}
 	isForFile := o.ComparesValues && c.Txns != nil
-	compared := cluster.NewerOptions{OnlyPending: query.OnlyPending, Rows: isForFile,
+	compared := newer.Options{OnlyPending: query.OnlyPending, Rows: isForFile,
 		Previous: isForFile && o.ComparesPrevious}
-	err := readNewer(ctx, stores, o, func(newer cluster.Newer) (err error) {
-		c.Exact = c.Txns != nil && !newer.MayLackVersions()
-		if c.Agreement, err = newer.FindAgreement(ctx, compared); err != nil {
+	err := readNewer(ctx, stores, o, func(list newer.List) (err error) {
+		c.Exact = c.Txns != nil && !list.MayLackVersions()
+		if c.Agreement, err = list.FindAgreement(ctx, compared); err != nil {
 			return err
 		}
 		query.Agreement = c.Agreement
-		if err := newer.Each(ctx, query, c.add); err != nil {
+		if err := list.Each(ctx, query, c.add); err != nil {
 			return err
 		}
 		if changesMeta(&c.All) && !o.FromUndo {
-			c.SchemaChanges, err = findSchemaChanges(ctx, newer, o.T)
+			c.SchemaChanges, err = findSchemaChanges(ctx, list, o.T)
 			if errs.IgnoreUnreadable(err) != nil {
 				return err
 			}
 		}
-		c.Schema, err = readSchema(ctx, newer, o, c.tables)
+		c.Schema, err = readSchema(ctx, list, o, c.tables)
 		return err
 	})
 	if IsHidden(err) {
@@ -170,13 +171,13 @@ func WithCluster(ctx context.Context, stores []rpc.Client, o CountOptions,
 
 // readNewer is WithCluster for the versions after o.T.
 func readNewer(ctx context.Context, stores []rpc.Client, o CountOptions,
-	fn func(cluster.Newer) error) error {
+	fn func(newer.List) error) error {
 	return WithCluster(ctx, stores, o, func(c *cluster.Cluster) error {
-		newer, err := c.NewerThan(ctx, o.T)
+		list, err := newer.Than(ctx, c, o.T)
 		if err != nil {
 			return err
 		}
-		return fn(newer)
+		return fn(list)
 	})
 }
 
@@ -215,7 +216,7 @@ type counter struct {
 }
 
 // add counts the next version. They must come by key, the newest first.
-func (c *counter) add(v *cluster.NewerVersion) error {
+func (c *counter) add(v *newer.Version) error {
 	if c.space == "" || !bytes.Equal(v.Key, c.key) {
 		c.beginRow(v.Key)
 	}
@@ -255,7 +256,7 @@ func (c *counter) beginRow(user []byte) {
 
 // addVersion counts a version of the current row on some replicas. On newest of them, it is the
 // newest version of its row, and so decides whether clients find the row today.
-func (c *counter) addVersion(t *rewrite.Tally, v *cluster.NewerVersion, replicas, newest int64) {
+func (c *counter) addVersion(t *rewrite.Tally, v *newer.Version, replicas, newest int64) {
 	loss := rewrite.TableLoss{Name: c.space, Versions: replicas, Rows: newest,
 		Bytes: replicas * v.RecordSize}
 	if c.prefix.Info.KeyspaceID == nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -24,7 +25,7 @@ type Job struct {
 	// Doubts are added to those of Note.
 	Doubts []Doubt
 	// Previous is needed with FromUndo, and else nil.
-	Previous *cluster.Previous
+	Previous *newer.Previous
 	Threads  int
 	Memory   int64
 }
@@ -50,22 +51,22 @@ func (j *Job) write(ctx context.Context, o Options, w io.Writer) error {
 	content := &Content{T: j.T, Schema: j.Count.Schema, Reported: j.Note.Tables,
 		Partial: setOf(j.Note.Partial), OnlyIndexesMissing: setOf(j.Note.OnlyIndexesMissing),
 		Doubts: j.ListDoubts, Threads: j.Threads, Memory: j.Memory}
-	query := cluster.NewerOptions{Rows: true, Previous: true, Agreement: j.Count.Agreement}
-	return readNewer(ctx, j.Stores, j.CountOptions, func(newer cluster.Newer) error {
+	query := newer.Options{Rows: true, Previous: true, Agreement: j.Count.Agreement}
+	return readNewer(ctx, j.Stores, j.CountOptions, func(list newer.List) error {
 		lines := j.Count.Lines()
 		phase := progress.Begin(o.FS, "saving the deleted rows").
 			Needs(progress.Items, lines, "versions")
 		defer phase.End()
 		err := content.encode(ctx, w, func(n int64) { phase.Done.Add(n) },
 			func(ctx context.Context, add func(*cluster.Row) error) error {
-				list := func(add func(*cluster.Row) error) error {
-					return newer.Each(ctx, query,
-						func(v *cluster.NewerVersion) error { return add(&v.Row) })
+				each := func(add func(*cluster.Row) error) error {
+					return list.Each(ctx, query,
+						func(v *newer.Version) error { return add(&v.Row) })
 				}
 				if j.Previous == nil {
-					return list(add)
+					return each(add)
 				}
-				return j.Previous.Fill(ctx, list, add)
+				return j.Previous.Fill(ctx, each, add)
 			})
 		if sent := phase.Done.Load(); err == nil && sent != lines {
 			err = fmt.Errorf("%d versions were counted, but the stores send %d", lines, sent)

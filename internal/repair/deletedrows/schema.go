@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 	"github.com/tikv-repair/tikv-repair/tidb/catalog"
@@ -61,7 +62,7 @@ func (s Schema) Names() map[int64]report.TableName {
 }
 
 // readSchema reads the definitions of the wanted tables since T. It skips those that are damaged.
-func readSchema(ctx context.Context, newer cluster.Newer, o CountOptions,
+func readSchema(ctx context.Context, list newer.List, o CountOptions,
 	wanted map[tableID]bool) (Schema, error) {
 	schema, isRead := Schema{}, map[string]bool{}
 	for table := range wanted {
@@ -74,7 +75,7 @@ func readSchema(ctx context.Context, newer cluster.Newer, o CountOptions,
 		for i := 0; table.keyspace == "" && i < len(o.SchemaAtT); i++ {
 			r.add(&o.SchemaAtT[i])
 		}
-		if err := errs.IgnoreUnreadable(r.read(ctx, newer)); err != nil {
+		if err := errs.IgnoreUnreadable(r.read(ctx, list)); err != nil {
 			return nil, err
 		}
 	}
@@ -95,8 +96,8 @@ type schemaReader struct {
 	commit   mvcc.TS // of the version that catalog is getting
 }
 
-func (r *schemaReader) read(ctx context.Context, newer cluster.Newer) error {
-	return eachSchemaVersion(ctx, newer.Snapshot, r.keyspace, r.t, mvcc.MaxTS, r.add)
+func (r *schemaReader) read(ctx context.Context, list newer.List) error {
+	return eachSchemaVersion(ctx, list.Snapshot, r.keyspace, r.t, mvcc.MaxTS, r.add)
 }
 
 func (r *schemaReader) add(v *cluster.Row) {

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 	"github.com/tikv-repair/tikv-repair/tidb/catalog"
@@ -29,15 +30,15 @@ type namedTable struct {
 }
 
 // findSchemaChanges returns the changes of databases and tables that were committed after t.
-func findSchemaChanges(ctx context.Context, newer cluster.Newer,
+func findSchemaChanges(ctx context.Context, list newer.List,
 	t mvcc.TS) ([]report.SchemaChange, error) {
-	databases := newer.Span(tidb.DatabaseRange())
+	databases := list.Span(tidb.DatabaseRange())
 	var changed []cluster.Span
-	err := newer.Versions(ctx, []cluster.Span{newer.Span(tidb.TableRange()), databases},
+	err := list.Versions(ctx, []cluster.Span{list.Span(tidb.TableRange()), databases},
 		cluster.Window{After: t, Until: mvcc.MaxTS, Locks: true, NoValues: true},
 		func(v *cluster.Row) error {
 			if kind := catalog.ParseKey(v.Key).Kind; kind != catalog.KindCounter {
-				changed = append(changed, newer.Span(v.Key, append(bytes.Clone(v.Key), 0)))
+				changed = append(changed, list.Span(v.Key, append(bytes.Clone(v.Key), 0)))
 			}
 			return nil
 		})
@@ -45,8 +46,8 @@ func findSchemaChanges(ctx context.Context, newer cluster.Newer,
 		return nil, err
 	}
 	changed = keyrange.NonEmptyUnion(append(changed, databases))
-	old, oldErr := readDefinitions(ctx, newer, changed, t)
-	newest, err := readDefinitions(ctx, newer, changed, mvcc.MaxTS)
+	old, oldErr := readDefinitions(ctx, list, changed, t)
+	newest, err := readDefinitions(ctx, list, changed, mvcc.MaxTS)
 	if err := cmp.Or(oldErr, err); err != nil {
 		return nil, err
 	}
@@ -54,10 +55,10 @@ func findSchemaChanges(ctx context.Context, newer cluster.Newer,
 }
 
 // readDefinitions reads some keys of the schema at a time. It skips values that do not decode.
-func readDefinitions(ctx context.Context, newer cluster.Newer, keys []cluster.Span,
+func readDefinitions(ctx context.Context, list newer.List, keys []cluster.Span,
 	at mvcc.TS) (definitions, error) {
 	visible := map[catalog.Key]cluster.Row{}
-	err := newer.Versions(ctx, keys, cluster.Window{Until: at, Locks: true},
+	err := list.Versions(ctx, keys, cluster.Window{Until: at, Locks: true},
 		func(v *cluster.Row) error {
 			if key := catalog.ParseKey(v.Key); v.CommitTS > visible[key].CommitTS {
 				visible[key] = cluster.Row{CommitTS: v.CommitTS, Value: bytes.Clone(v.Value)}

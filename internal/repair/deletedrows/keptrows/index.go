@@ -62,7 +62,7 @@ type index struct {
 	LastSeq    uint64 `json:"last_seq"`
 	// Tables are the SSTs of the directory.
 	Tables []table `json:"tables"`
-	// Hidden and Absent are those of cluster.Kept.
+	// Hidden and Absent are those of newer.Kept.
 	Hidden []uint64 `json:"hidden_rows,omitempty"`
 	Absent []uint64 `json:"absent_rows,omitempty"`
 

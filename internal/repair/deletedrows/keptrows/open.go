@@ -18,6 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -26,7 +27,7 @@ import (
 // Opened are the undo files of a rewind, as a store.
 type Opened struct {
 	Store *scan.Store
-	Kept  *cluster.Kept
+	Kept  *newer.Kept
 	// Best is that of the Request.
 	Best []cluster.Span
 	// IsBare tells that Write has not run, as in earlier releases. The saved files then have
@@ -43,7 +44,7 @@ func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIde
 	if err := r.readIndex(ident); err != nil {
 		return nil, err
 	}
-	r.kept = &cluster.Kept{AppliedSeq: r.AppliedSeq, Absent: r.Absent, Hidden: r.Hidden,
+	r.kept = &newer.Kept{AppliedSeq: r.AppliedSeq, Absent: r.Absent, Hidden: r.Hidden,
 		IsPartial: r.IsPartial, Complete: r.Complete, Info: &cluster.Info{ClusterID: r.ClusterID,
 			StoreID: r.StoreID, Raw: r.Raw, Replicas: r.Replicas}}
 	if r.IsPartial && !tx.J.Idle {
@@ -82,7 +83,7 @@ type reader struct {
 	layout *engine.Layout
 	tx     *journal.Tx
 	isBare bool
-	kept   *cluster.Kept
+	kept   *newer.Kept
 
 	// old is the version before the rewind; nil if no saved file is needed.
 	old *manifest.State
@@ -153,7 +154,7 @@ func (r *reader) addSavedFiles() error {
 // addLevel adds the saved SSTs of a level, and notes the others of the write column family.
 func (r *reader) addLevel(cf string, level int, files []*manifest.FileMeta,
 	saved map[string]string) {
-	var unkept []cluster.UnkeptSST
+	var unkept []newer.UnkeptSST
 	for _, f := range files {
 		path := saved[manifest.TableName(f.Number)]
 		if path != "" && (cf == scan.CFWrite || r.isBare) {
@@ -165,7 +166,7 @@ func (r *reader) addLevel(cf string, level int, files []*manifest.FileMeta,
 		if !isKnown {
 			newest = mvcc.MaxTS
 		}
-		unkept = append(unkept, cluster.UnkeptSST{Newest: newest, Span: cluster.Span{
+		unkept = append(unkept, newer.UnkeptSST{Newest: newest, Span: cluster.Span{
 			Start: f.Smallest.User, End: append(bytes.Clone(f.Largest.User), 0)}})
 	}
 	switch {

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -203,7 +204,7 @@ func (w *writer) notePrevious(out *output, row []byte) error {
 	}
 	_, record, err := out.atT.Find(row)
 	if record == nil && err == nil {
-		w.Absent = append(w.Absent, cluster.HashRow(row))
+		w.Absent = append(w.Absent, newer.HashRow(row))
 	}
 	return errs.IgnoreUnreadable(err)
 }
@@ -212,7 +213,7 @@ func (w *writer) notePrevious(out *output, row []byte) error {
 func (w *writer) copyPrevious(out *output, row []byte) error {
 	commit, record, err := out.atT.Find(row)
 	if errs.Unreadable(err) {
-		w.Hidden = append(w.Hidden, cluster.HashRow(row))
+		w.Hidden = append(w.Hidden, newer.HashRow(row))
 		return nil
 	}
 	if err != nil || commit == 0 {

@@ -17,6 +17,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -221,7 +222,7 @@ func (s *saver) write(ctx context.Context) (err error) {
 		return err
 	}
 	job := &deletedrows.Job{Stores: s.rewound, Note: &s.files[0].Note, Threads: s.Threads,
-		Memory: s.Memory, Previous: &cluster.Previous{T: r.ToTS},
+		Memory: s.Memory, Previous: &newer.Previous{T: r.ToTS},
 		CountOptions: deletedrows.CountOptions{T: r.ToTS, InTurn: s.Threads == 1, FromUndo: true,
 			ListAll: true, SizeLimit: deletedrows.SampleBytes, ComparesValues: true,
 			ComparesPrevious: s.files[0].Note.ComparesPrevious}}
@@ -282,7 +283,7 @@ func (s *saver) openRepaired(ctx context.Context, job *deletedrows.Job) error {
 	return err
 }
 
-// findSafePoint returns the value of cluster.Previous.SafePoint.
+// findSafePoint returns the value of newer.Previous.SafePoint.
 func (s *saver) findSafePoint(ctx context.Context, c *cluster.Cluster) (mvcc.TS, error) {
 	someStore := func(is func(*undoFiles) bool) bool { return slices.ContainsFunc(s.files, is) }
 	switch {

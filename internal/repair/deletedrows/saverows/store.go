@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -42,7 +43,7 @@ type store struct {
 // undoFiles describes the undo files of a rewind on one store.
 type undoFiles struct {
 	StoreID uint64
-	// IsBare and Best are those of keptrows.Opened, IsPartial that of cluster.Kept.
+	// IsBare and Best are those of keptrows.Opened, IsPartial that of newer.Kept.
 	IsBare, IsPartial bool
 	Best              []cluster.Span
 	// HasChanged: TiKV or another repair has changed the store since.
@@ -112,7 +113,7 @@ func (s *store) openRepaired(context.Context, rpc.Empty) (storeID uint64, _ erro
 	}
 	s.local.Defer(opened.Close)
 	cluster.Attach(s.local, opened, 1)
-	cluster.AttachPrevious(s.local, opened)
+	newer.AttachPrevious(s.local, opened)
 	return opened.Ident.StoreID, nil
 }
 
@@ -120,7 +121,7 @@ func (s *store) openRepaired(context.Context, rpc.Empty) (storeID uint64, _ erro
 var askServe = rpc.New("rows/serve", (*store).serve)
 
 func (s *store) serve(context.Context, rpc.Empty) (rpc.Empty, error) {
-	cluster.AttachKept(s.local, s.kept.Store, s.kept.Kept)
+	newer.AttachKept(s.local, s.kept.Store, s.kept.Kept)
 	return rpc.Empty{}, nil
 }
 

@@ -1,16 +1,18 @@
-package cluster
+package newer
 
 import (
 	"errors"
 	"testing"
+
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 )
 
 // Each case has a letter for each of three replicas, the best one first. a and b are values, u is
 // the value a in an unapplied entry, ! is an unreadable value, and - means no version.
 func TestJoinReplicas(t *testing.T) {
-	newerTerm := Replica{Term: 7}
+	newerTerm := cluster.Replica{Term: 7}
 	for _, c := range []struct {
-		best       Replica
+		best       cluster.Replica
 		have, want string
 	}{
 		{have: "aaa", want: "a"},
@@ -22,14 +24,14 @@ func TestJoinReplicas(t *testing.T) {
 		{newerTerm, "u--", "a"},
 		{newerTerm, "--a", "a"},
 		{newerTerm, "--u", "-"}, // a deposed leader
-		{Replica{Term: 7, Gaps: "an SST is damaged"}, "--u", "a"},
-		{Replica{Term: 7, Stopped: "the entry is missing"}, "--u", "a"},
+		{cluster.Replica{Term: 7, Gaps: "an SST is damaged"}, "--u", "a"},
+		{cluster.Replica{Term: 7, Stopped: "the entry is missing"}, "--u", "a"},
 	} {
-		var replicas []storeReplica
+		var replicas []cluster.StoreReplica
 		var streams []*newerStream
-		for i, r := range []*Replica{&c.best, {}, {}} {
-			s := &newerStream{on: new(Member)}
-			replicas = append(replicas, storeReplica{r, s.on})
+		for i, r := range []*cluster.Replica{&c.best, {}, {}} {
+			s := &newerStream{on: new(cluster.Member)}
+			replicas = append(replicas, cluster.StoreReplica{Replica: r, On: s.on})
 			switch s.head.Value = []byte{c.have[i]}; c.have[i] {
 			case '-':
 				continue

@@ -15,9 +15,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// keptRow is a row as the repair will leave it. The questions about TiDB's schema, jobs and dropped
-// ranges read such rows, through eachKeptRow.
-type keptRow struct {
+// repairedRow is a row as the repair will leave it. The questions about TiDB's schema, jobs and
+// dropped ranges read such rows, through eachRepairedRow.
+type repairedRow struct {
 	// user is the decoded key, and versions are its committed Puts and Deletes, the newest first.
 	// read sets both.
 	user     []byte
@@ -34,7 +34,7 @@ type version struct {
 // errUnreadable is the error of a row whose value is missing, or does not decode.
 var errUnreadable = errors.New("the row cannot be read")
 
-// asUnreadable turns the error of a decoder into errUnreadable, so that eachKeptRow skips the row.
+// asUnreadable turns the error of a decoder into errUnreadable, so eachRepairedRow skips the row.
 func asUnreadable(err error) error {
 	if err != nil {
 		return errUnreadable
@@ -47,7 +47,7 @@ func isUnreadableRow(err error) bool {
 }
 
 // at returns the value that the row has at a time; nil if it has none.
-func (r *keptRow) at(ts mvcc.TS) ([]byte, error) {
+func (r *repairedRow) at(ts mvcc.TS) ([]byte, error) {
 	i := slices.IndexFunc(r.versions, func(v version) bool { return v.commit <= ts })
 	if i < 0 {
 		return nil, nil
@@ -56,7 +56,7 @@ func (r *keptRow) at(ts mvcc.TS) ([]byte, error) {
 }
 
 // value returns the value of a version; nil for a delete. It is valid until the next call.
-func (r *keptRow) value(v version) ([]byte, error) {
+func (r *repairedRow) value(v version) ([]byte, error) {
 	if !v.NeedsDefault() {
 		return v.ShortValue, nil
 	}
@@ -67,15 +67,15 @@ func (r *keptRow) value(v version) ([]byte, error) {
 	return value, err
 }
 
-// eachKeptRow calls fn for each row in q.Spans, as the repair will leave it. That differs from the
-// stored row in two ways:
+// eachRepairedRow calls fn for each row in q.Spans, as the repair will leave it. That differs from
+// the stored row in two ways:
 //   - The raft log entries of q.Logs are applied, for the time of this call.
 //   - The lock of a committed transaction counts as a version.
 //
 // An unreadable row is skipped, also if fn returns the error. partial is then true. It is also true
 // if some log entries cannot be applied.
-func (c *collector) eachKeptRow(ctx context.Context, q report.KeptRows,
-	fn func(*keptRow) error) (partial bool, _ error) {
+func (c *collector) eachRepairedRow(ctx context.Context, q report.KeptRows,
+	fn func(*repairedRow) error) (partial bool, _ error) {
 	skipUnreadable := func(err error) error {
 		if isUnreadableRow(err) {
 			partial = true
@@ -98,7 +98,7 @@ func (c *collector) eachKeptRow(ctx context.Context, q report.KeptRows,
 		}{evidence, scan.NewCommits(c.store, mvcc.MaxTS)})
 		eachRowOf := func(cursor *scan.Cursor) error {
 			for cursor.Next() {
-				row := &keptRow{cursor: cursor}
+				row := &repairedRow{cursor: cursor}
 				err := row.read(q.Commits, judge)
 				if err == nil {
 					err = fn(row)
@@ -140,7 +140,7 @@ func commitOf(l mvcc.Lock, commits []report.FoundCommit, judge *txn.Judge) (mvcc
 }
 
 // read takes the current row of the cursor. commits and judge know which locks have committed.
-func (r *keptRow) read(commits []report.FoundCommit, judge *txn.Judge) (err error) {
+func (r *repairedRow) read(commits []report.FoundCommit, judge *txn.Judge) (err error) {
 	if r.user, err = mvcc.UserKey(r.cursor.Key); err != nil {
 		return errUnreadable
 	}

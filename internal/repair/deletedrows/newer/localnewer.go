@@ -1,10 +1,11 @@
-package cluster
+package newer
 
 import (
 	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
+	"fmt"
 	"io"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -12,21 +13,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file is the store's half of Newer.Each. The stream has the records of stream.go, by key and
-// the newest first. Four uvarints follow each record but the last one, which has kindEnd:
+// This file is the store's half of List.Each. The stream has the records of a cluster.Encoder, by
+// key and the newest first. Four uvarints follow each record but the last one, which ends the span:
 //
 //	record | RecordSize | ValueSize | Existed | unapplied
 
-// newerQuery selects the committed versions of a store after a time, and their fields.
-type newerQuery struct {
+// query selects the committed versions of a store after a time, and their fields.
+type query struct {
 	After mvcc.TS
 	// Spans have the keys of the wanted rows, without timestamps. They are sorted and disjoint.
-	Spans []Span
-	// OnlyPending, Previous and SizeLimit are those of NewerOptions.
+	Spans []cluster.Span
+	// OnlyPending, Previous and SizeLimit are those of Options.
 	OnlyPending, Previous bool
 	SizeLimit             int64
 	// Indexes adds the index entries. They get neither a value nor a previous version.
@@ -35,11 +38,22 @@ type newerQuery struct {
 	Values, Sizes bool
 }
 
-// writeNewer answers askNewer.
-func (l *Local) writeNewer(ctx context.Context, q newerQuery, w io.Writer) error {
-	out := newEncoder(w)
-	err := l.eachNewer(ctx, q, func(_ int, v *NewerVersion) error {
-		if err := out.writeRow(&v.Row); err != nil {
+// ExistedAt may be attached beside a cluster.Local, and saves the lookups for Version.Existed. It
+// is asked only about rows with an applied write record after t. row is a database key without a
+// timestamp.
+type ExistedAt func(t mvcc.TS, row []byte) (existed, isKnown bool)
+
+// Each directory with a cluster.Local answers these questions.
+var (
+	askNewer     = rpc.NewStream("read/newer", rpc.Writes(writeNewer))
+	askNewerSums = rpc.New("read/newer-sums", sumNewer).Checked(
+		func(q query, a []uint64) bool { return len(a) == len(q.Spans) })
+)
+
+func writeNewer(at *rpc.Local, ctx context.Context, q query, w io.Writer) error {
+	out := cluster.NewEncoder(w)
+	err := eachNewer(ctx, at, q, func(_ int, v *Version) error {
+		if err := out.WriteRow(&v.Row); err != nil {
 			return err
 		}
 		facts := out.AvailableBuffer()
@@ -54,27 +68,32 @@ func (l *Local) writeNewer(ctx context.Context, q newerQuery, w io.Writer) error
 	if err != nil {
 		return err // a complete stream would claim that the last row has no previous version
 	}
-	return cmp.Or(out.endSpan(), out.Flush())
+	return cmp.Or(out.EndSpan(), out.Flush())
 }
 
 // eachNewer calls fn for the versions of a query: by key, the newest first. span is their place in
 // q.Spans. It merges the write records with the locks of committed transactions.
-func (l *Local) eachNewer(ctx context.Context, q newerQuery,
-	fn func(span int, v *NewerVersion) error) (err error) {
-	phase := progress.Begin(l.store.FS, "reading versions newer than T")
+func eachNewer(ctx context.Context, at *rpc.Local, q query,
+	fn func(span int, v *Version) error) (err error) {
+	l, isOpen := rpc.State[*cluster.Local](at)
+	if !isOpen {
+		return fmt.Errorf("%s is not ready to list versions", at.Dir())
+	}
+	phase := progress.Begin(l.Store().FS, "reading versions newer than T")
 	defer phase.End()
-	view, err := l.view(mvcc.MaxTS)
+	view, err := l.View(mvcc.MaxTS)
 	if err != nil {
 		return err
 	}
 	all := scan.SpanOf(nil, nil)
-	r := &newerReader{newerQuery: q, visit: fn, local: l,
-		values:  versionValues{store: l.store, keys: all},
-		rowsAtT: l.store.NewRowProbe(q.After)}
-	if r.records, err = l.openRecentWrites(q); err != nil {
+	r := &newerReader{query: q, visit: fn, local: l,
+		values: cluster.NewLongValues(l.Store()), rowsAtT: l.Store().NewRowProbe(q.After)}
+	r.kept, _ = rpc.State[*Kept](at)
+	r.existedAt, _ = rpc.State[ExistedAt](at)
+	if r.records, err = openRecentWrites(l, q); err != nil {
 		return err
 	}
-	defer func() { err = cmp.Or(err, r.records.Close(), r.values.close(), r.rowsAtT.Close()) }()
+	defer func() { err = cmp.Or(err, r.records.Close(), r.values.Close(), r.rowsAtT.Close()) }()
 	addLock := func(user []byte, write mvcc.Write, commit mvcc.TS) error {
 		key := mvcc.DataKey(user, commit)
 		if err := r.readRecordsUpTo(ctx, key); err != nil {
@@ -97,19 +116,19 @@ func (l *Local) eachNewer(ctx context.Context, q newerQuery,
 
 // openRecentWrites opens the write column family without the SSTs that cannot have a wanted
 // version.
-func (l *Local) openRecentWrites(q newerQuery) (*rocks.Pass, error) {
-	bounds, err := l.store.TimeBounds(scan.CFWrite)
+func openRecentWrites(l *cluster.Local, q query) (*rocks.Pass, error) {
+	bounds, err := l.Store().TimeBounds(scan.CFWrite)
 	if bounds == nil { // an error that comes with bounds is about lost SSTs
 		return nil, err
 	}
-	writes, skipped := l.store.DB.CF(scan.CFWrite), map[uint64]bool{}
+	writes, skipped := l.Store().DB.CF(scan.CFWrite), map[uint64]bool{}
 	for _, f := range writes.Files() {
 		if b := bounds.Of(f.Number); q.OnlyPending || b.Trust && b.Max <= q.After {
 			skipped[f.Number] = true
 		}
 	}
 	keys := scan.SpanOf(nil, nil)
-	if q.OnlyPending && l.store.DB.LastSeq == l.appliedSeq {
+	if q.OnlyPending && l.Store().DB.LastSeq == l.AppliedSeq() {
 		keys.Start = keys.End // no log entry has written anything
 	}
 	return writes.NewPassWithout(skipped, keys.Start, keys.End, nil)
@@ -117,14 +136,18 @@ func (l *Local) openRecentWrites(q newerQuery) (*rocks.Pass, error) {
 
 // newerReader is one call of eachNewer.
 type newerReader struct {
-	newerQuery
-	local   *Local
-	visit   func(span int, v *NewerVersion) error
+	query
+	local   *cluster.Local
+	visit   func(span int, v *Version) error
 	records *rocks.Pass // at the first write record that is not handled yet
 	span    int         // the first one of Spans that the reader has not passed
-	values  versionValues
+	values  *cluster.LongValues
 	rowsAtT *scan.RowProbe
 	prefix  mvcc.PrefixCache
+
+	// kept is set if the store consists of undo files. existedAt may be nil.
+	kept      *Kept
+	existedAt ExistedAt
 
 	// row is that of the last version that was visited, and lastCommit is its commit_ts.
 	row        newerRow
@@ -133,7 +156,7 @@ type newerReader struct {
 	longValues, restoredValues sizeSample
 	// These are reused for each version.
 	key, record []byte
-	version     NewerVersion
+	version     Version
 }
 
 // newerRow is a row with versions after T.
@@ -141,8 +164,11 @@ type newerRow struct {
 	key, user []byte // its database key without a timestamp, and its user key
 	span      int
 	isIndex   bool
-	existed   bool // only newerQuery.Sizes sets it
+	existed   bool // only query.Sizes sets it
 }
+
+// recordsPerCheck is how often the reader looks for an interrupt.
+const recordsPerCheck = 1024
 
 // timestampSize is that of the timestamp at the end of a database key.
 const timestampSize = 8
@@ -196,7 +222,7 @@ func (r *newerReader) readRecordsUpTo(ctx context.Context, last []byte) error {
 		r.key, r.record = append(r.key[:0], p.User()...), append(r.record[:0], p.Value()...)
 		place := inRaftLog
 		for ; p.Valid() && bytes.Equal(p.User(), r.key); p.Next() {
-			if p.Seq() <= r.local.appliedSeq {
+			if p.Seq() <= r.local.AppliedSeq() {
 				place = inDatabase
 			}
 		}
@@ -229,14 +255,14 @@ func (r *newerReader) add(row []byte, commit mvcc.TS, record []byte, place versi
 		return nil
 	}
 	v := &r.version
-	*v = NewerVersion{RecordSize: int64(len(row) + timestampSize + len(record)),
+	*v = Version{RecordSize: int64(len(row) + timestampSize + len(record)),
 		Existed: r.row.existed, unapplied: place == inRaftLog}
 	v.Key, v.CommitTS, v.StartTS = r.row.user, commit, write.StartTS
 	v.Deleted = write.Type == mvcc.WriteDelete
 	switch {
 	case r.row.isIndex:
 	case r.Values:
-		err = r.values.fill(&v.Row, write)
+		err = r.values.Fill(&v.Row, write)
 	case r.Sizes && !v.Deleted:
 		v.ValueSize, err = r.measureValue(write)
 	case v.Existed:
@@ -262,8 +288,8 @@ func (r *newerReader) beginRow(key []byte, place versionPlace) (err error) {
 		return nil
 	}
 	isKnown := false
-	if place == inDatabase && r.local.ExistedAt != nil {
-		r.row.existed, isKnown = r.local.ExistedAt(r.After, key)
+	if place == inDatabase && r.existedAt != nil {
+		r.row.existed, isKnown = r.existedAt(r.After, key)
 	}
 	if !isKnown {
 		r.row.existed, err = r.rowsAtT.Exists(key)
@@ -272,19 +298,19 @@ func (r *newerReader) beginRow(key []byte, place versionPlace) (err error) {
 }
 
 // addPrevious visits the version that the rewind restores in the current row: see
-// NewerOptions.Previous.
+// Options.Previous.
 func (r *newerReader) addPrevious() error {
 	if !r.Previous || r.row.key == nil || r.row.isIndex {
 		return nil
 	}
 	v := &r.version
-	*v = NewerVersion{}
+	*v = Version{}
 	var err error
-	if v.Row, err = findVersion(r.rowsAtT, &r.values, r.row.key, r.row.user); err != nil {
+	if v.Row, err = findVersion(r.rowsAtT, r.values, r.row.key, r.row.user); err != nil {
 		return err
 	}
-	if k := r.local.kept; k != nil {
-		k.correctPrevious(&r.row, &v.Row)
+	if r.kept != nil {
+		r.kept.correctPrevious(&r.row, &v.Row)
 	}
 	if v.Key == nil {
 		return nil
@@ -293,7 +319,7 @@ func (r *newerReader) addPrevious() error {
 }
 
 // sizeSample has the sizes of some values. Their mean stands for further ones, as
-// NewerOptions.SizeLimit says.
+// Options.SizeLimit says.
 type sizeSample struct{ values, bytes int64 }
 
 func (s *sizeSample) add(size int64) { s.values, s.bytes = s.values+1, s.bytes+size }
@@ -308,8 +334,8 @@ func (r *newerReader) measureValue(write mvcc.Write) (int64, error) {
 	if r.longValues.bytes >= r.SizeLimit {
 		return r.longValues.mean(), nil
 	}
-	row := Row{Key: r.row.user}
-	err := r.values.fill(&row, write)
+	row := cluster.Row{Key: r.row.user}
+	err := r.values.Fill(&row, write)
 	r.longValues.add(int64(len(row.Value)))
 	return int64(len(row.Value)), err
 }

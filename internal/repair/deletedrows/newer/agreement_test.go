@@ -1,4 +1,4 @@
-package cluster
+package newer
 
 import (
 	"fmt"
@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -16,6 +18,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/many"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func attachStore(t *testing.T, fs fsys.FS, dir string) (*scan.Store, []rpc.Client) {
+	s, err := scan.Open(fs, dir, scan.Options{Mode: fsys.LockShared})
+	must(t, err)
+	t.Cleanup(func() { s.Close() })
+	l := rpc.NewLocal(dir)
+	cluster.Attach(l, s, 1)
+	return s, []rpc.Client{l}
+}
 
 // afterFixtures is a time after all commits of the fixtures.
 const afterFixtures = mvcc.TS(1 << 60)
@@ -81,7 +99,7 @@ func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 					_, attached := attachStore(t, fs, dir)
 					stores = append(stores, attached...)
 				}
-				got := listNewer(t, stores, NewerOptions{Rows: true, Previous: c.comparesPrevious})
+				got := listNewer(t, stores, Options{Rows: true, Previous: c.comparesPrevious})
 				if got != threeRowsListed {
 					t.Errorf("got %s", got)
 				}
@@ -96,13 +114,13 @@ func TestVersionsOfLastResort(t *testing.T) {
 	fs := memfs.New(fixtures.Mem(t, "tidb-mistakes"))
 	must(t, many.Put(fs, "/store0", threeRows[:2]...))
 	must(t, many.Put(fs, "/store1", threeRows...))
-	for name, lose := range map[string]func(*scan.Store, *Local){
-		"its apply states are lost": func(s *scan.Store, _ *Local) {
+	for name, lose := range map[string]func(*scan.Store, *cluster.Local){
+		"its apply states are lost": func(s *scan.Store, _ *cluster.Local) {
 			for i := range s.Regions {
 				s.Regions[i].Apply, s.Regions[i].ApplyErr = nil, errs.ErrCorrupt
 			}
 		},
-		"its region records are lost": func(s *scan.Store, l *Local) {
+		"its region records are lost": func(s *scan.Store, l *cluster.Local) {
 			s.Regions = nil
 			l.Strays = func() []raftstate.Region { return []raftstate.Region{{}} }
 		},
@@ -111,8 +129,8 @@ func TestVersionsOfLastResort(t *testing.T) {
 			_, stores := attachStore(t, fs, "/store0")
 			s, _ := attachStore(t, fs, "/store1")
 			damaged := rpc.NewLocal("/store1")
-			lose(s, Attach(damaged, s, 1))
-			got := listNewer(t, append(stores, damaged), NewerOptions{Rows: true})
+			lose(s, cluster.Attach(damaged, s, 1))
+			got := listNewer(t, append(stores, damaged), Options{Rows: true})
 			if got != threeRowsListed {
 				t.Errorf("got %s", got)
 			}
@@ -122,22 +140,22 @@ func TestVersionsOfLastResort(t *testing.T) {
 
 // listNewer lists the versions after afterFixtures, in the form of threeRowsListed. compared are
 // the options of FindAgreement.
-func listNewer(t *testing.T, stores []rpc.Client, compared NewerOptions) string {
-	c, err := Open(t.Context(), stores, Options{})
+func listNewer(t *testing.T, stores []rpc.Client, compared Options) string {
+	c, err := cluster.Open(t.Context(), stores, cluster.Options{})
 	must(t, err)
-	newer, err := c.NewerThan(t.Context(), afterFixtures)
+	list, err := Than(t.Context(), c, afterFixtures)
 	must(t, err)
-	o := NewerOptions{Rows: true, Previous: true}
-	o.Agreement, err = newer.FindAgreement(t.Context(), compared)
+	o := Options{Rows: true, Previous: true}
+	o.Agreement, err = list.FindAgreement(t.Context(), compared)
 	must(t, err)
 	var listed []string
-	var last Row
-	must(t, newer.Each(t.Context(), o, func(v *NewerVersion) error {
+	var last cluster.Row
+	must(t, list.Each(t.Context(), o, func(v *Version) error {
 		// If replicas differ, a row has several previous versions. The first one counts.
 		if last.CommitTS > afterFixtures || string(v.Key) != string(last.Key) {
 			listed = append(listed, fmt.Sprintf("%s=%s", v.Key, v.Value))
 		}
-		last = Row{Key: slices.Clone(v.Key), CommitTS: v.CommitTS}
+		last = cluster.Row{Key: slices.Clone(v.Key), CommitTS: v.CommitTS}
 		return nil
 	}))
 	return strings.Join(listed, " ")

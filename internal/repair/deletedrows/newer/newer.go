@@ -1,45 +1,50 @@
-package cluster
+// Package newer lists the committed versions that are newer than a time: those that a rewind
+// deletes. It reads them from the stores, or from their undo files.
+package newer
 
 import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"io"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file lists the committed versions that are newer than a time: those that a rewind deletes.
-// Each store sends its own (localnewer.go), and the control host merges these streams. So a version
-// is found even if damage has taken it from the best replica. If the replicas of a range agree,
-// only the best one sends its versions (agreement.go).
+// Each store sends its own versions (localnewer.go), and the control host merges these streams. So
+// a version is found even if damage has taken it from the best replica. If the replicas of a range
+// agree, only the best one sends its versions (agreement.go).
 
-// Newer is the part of a cluster that was committed after a time. Its Snapshot is at the end of
+// List is the part of a cluster that was committed after a time. Its Snapshot is at the end of
 // time.
-type Newer struct{ *Snapshot }
+type List struct {
+	*cluster.Snapshot
+	t mvcc.TS
+}
 
-// NewerThan decides which locks belong to transactions that have committed after t.
-func (c *Cluster) NewerThan(ctx context.Context, t mvcc.TS) (Newer, error) {
-	s, err := c.resolveLocks(ctx, mvcc.MaxTS, t)
-	return Newer{s}, err
+// Than decides which locks belong to transactions that have committed after t.
+func Than(ctx context.Context, c *cluster.Cluster, t mvcc.TS) (List, error) {
+	s, err := c.AtEnd(ctx, t)
+	return List{s, t}, err
 }
 
 // MayLackVersions tells whether a store may hold versions that cannot be listed: in log entries
 // that cannot be applied offline, in the log of a region whose records are lost, or in a snapshot
 // that TiKV was applying.
-func (n Newer) MayLackVersions() bool {
-	return slices.ContainsFunc(n.ranges, func(r rankedRange) bool {
-		return len(r.replicas) > 0 &&
-			(r.replicas[0].Stopped != "" || r.replicas[0].hasUnknownRows())
+func (n List) MayLackVersions() bool {
+	return slices.ContainsFunc(n.Ranges(), func(r cluster.RankedRange) bool {
+		return len(r.Holders) > 0 && (r.Holders[0].Stopped != "" || r.Holders[0].HasUnknownRows())
 	})
 }
 
-// NewerOptions select the versions of Newer.Each, and their fields.
-type NewerOptions struct {
+// Options select the versions of List.Each, and their fields.
+type Options struct {
 	// OnlyPending selects the versions that are in unapplied entries, or behind locks.
 	OnlyPending bool
 	// Rows leaves out index entries, and sets Value instead of ValueSize and Existed.
@@ -55,9 +60,9 @@ type NewerOptions struct {
 	Agreement *Agreement
 }
 
-// NewerVersion is a Put or a Delete that a rewind deletes.
-type NewerVersion struct {
-	Row
+// Version is a Put or a Delete that a rewind deletes.
+type Version struct {
+	cluster.Row
 	// RecordSize is that of the write record with its key. ValueSize is 0 for an index entry.
 	// For a Delete, it is the size of the value that the rewind restores.
 	RecordSize, ValueSize int64
@@ -71,15 +76,18 @@ type NewerVersion struct {
 	unapplied bool
 }
 
+// errEnough ends a merge early.
+var errEnough = errors.New("no more versions are needed")
+
 // Each calls fn once for each version: by key, the newest first. If replicas have different values
 // for it, most of them decide, and then the best one.
-func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) error) error {
+func (n List) Each(ctx context.Context, o Options, fn func(*Version) error) error {
 	// A replica that stands for others can still meet damage, in a record that the checksums do not
 	// cover. Another replica may have that record, so all of them vote from there on.
-	var damaged *Row
-	err := n.merge(ctx, o, scan.SpanOf(nil, nil), func(v *NewerVersion, isVoted bool) error {
+	var damaged *cluster.Row
+	err := n.merge(ctx, o, scan.SpanOf(nil, nil), func(v *Version, isVoted bool) error {
 		if v.Err != nil && !isVoted {
-			damaged = &Row{Key: bytes.Clone(v.Key), CommitTS: max(v.CommitTS, n.commitsAfter)}
+			damaged = &cluster.Row{Key: bytes.Clone(v.Key), CommitTS: max(v.CommitTS, n.t)}
 			return errEnough
 		}
 		return fn(v)
@@ -88,8 +96,8 @@ func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) 
 		return err
 	}
 	o.Agreement = nil
-	rest := Span{Start: mvcc.LockKey(damaged.Key), End: scan.SpanOf(nil, nil).End}
-	return n.merge(ctx, o, rest, func(v *NewerVersion, _ bool) error {
+	rest := cluster.Span{Start: mvcc.LockKey(damaged.Key), End: scan.SpanOf(nil, nil).End}
+	return n.merge(ctx, o, rest, func(v *Version, _ bool) error {
 		if v.CommitTS > damaged.CommitTS && bytes.Equal(v.Key, damaged.Key) {
 			return nil // fn has got it already
 		}
@@ -98,15 +106,15 @@ func (n Newer) Each(ctx context.Context, o NewerOptions, fn func(*NewerVersion) 
 }
 
 // chooseSenders returns the keys for which each store sends its versions.
-func (n Newer) chooseSenders(keys Span, a *Agreement) map[*Member][]Span {
-	spans := map[*Member][]Span{}
-	for _, r := range keyrange.Overlapping(n.ranges, keys) {
-		senders := r.holders
+func (n List) chooseSenders(keys cluster.Span, a *Agreement) map[*cluster.Member][]cluster.Span {
+	spans := map[*cluster.Member][]cluster.Span{}
+	for _, r := range keyrange.Overlapping(n.Ranges(), keys) {
+		senders := r.Holders
 		if a.covers(r) {
 			senders = senders[:1]
 		}
 		for _, p := range senders {
-			spans[p.on] = keyrange.Append(spans[p.on], r.Within(keys))
+			spans[p.On] = keyrange.Append(spans[p.On], r.Within(keys))
 		}
 	}
 	return spans
@@ -116,25 +124,25 @@ func (n Newer) chooseSenders(keys Span, a *Agreement) map[*Member][]Span {
 const buffersAhead = 32
 
 // merge calls fn for the versions of some keys. isVoted is false if one replica has stood for all.
-func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
-	fn func(v *NewerVersion, isVoted bool) error) error {
+func (n List) merge(ctx context.Context, o Options, keys cluster.Span,
+	fn func(v *Version, isVoted bool) error) error {
 	var advancing []*newerStream
 	spans := n.chooseSenders(keys, o.Agreement)
 	for _, m := range n.Members {
 		if len(spans[m]) == 0 {
 			continue
 		}
-		q := newerQuery{After: n.commitsAfter, Spans: spans[m], OnlyPending: o.OnlyPending,
+		q := query{After: n.t, Spans: spans[m], OnlyPending: o.OnlyPending,
 			Previous: o.Previous, SizeLimit: o.SizeLimit, Indexes: !o.Rows, Values: o.Rows,
 			Sizes: !o.Rows}
-		s := newStream(ctx, m, buffersAhead/len(spans),
+		s := cluster.NewDecoder(ctx, m, buffersAhead/len(spans),
 			func(ctx context.Context, w io.Writer) error { return askNewer.Copy(ctx, m, q, w) })
 		defer s.Close()
-		advancing = append(advancing, &newerStream{decoder: decoder{Stream: s}, on: m})
+		advancing = append(advancing, &newerStream{Decoder: s, on: m})
 	}
 	all := slices.Clone(advancing)
-	var current *rankedRange // that of the last version
-	var isAgreed bool        // in current
+	var current *cluster.RankedRange // that of the last version
+	var isAgreed bool                // in current
 	var rowKey []byte
 	var queue []*newerStream // the streams that have not ended, sorted by their next version
 	for {
@@ -160,14 +168,14 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 		v := &advancing[0].head
 		rowKey = mvcc.EncodeBytes(append(rowKey[:0], mvcc.DataPrefix), v.Key)
 		if current == nil || !current.Has(rowKey) {
-			current = keyrange.At(n.ranges, rowKey)
+			current = keyrange.At(n.Ranges(), rowKey)
 			isAgreed = o.Agreement.covers(*current)
 		}
-		standsForAll := isAgreed && advancing[0].on == current.holders[0].on
+		standsForAll := isAgreed && advancing[0].on == current.Holders[0].On
 		if standsForAll {
-			v.Replicas, v.OnBest = int64(len(current.holders)), true
-		} else if v = joinReplicas(current.holders, advancing); v == nil ||
-			v.CommitTS == 0 && v.Err != nil && isSentByIntact(v.Key, current.holders, all) {
+			v.Replicas, v.OnBest = int64(len(current.Holders)), true
+		} else if v = joinReplicas(current.Holders, advancing); v == nil ||
+			v.CommitTS == 0 && v.Err != nil && isSentByIntact(v.Key, current.Holders, all) {
 			continue
 		}
 		if err := fn(v, !standsForAll); err != nil {
@@ -178,35 +186,35 @@ func (n Newer) merge(ctx context.Context, o NewerOptions, keys Span,
 
 // isSentByIntact tells whether an intact replica has sent all its versions of a key. Then damage in
 // another replica hides no previous version that the intact one has not sent.
-func isSentByIntact(key []byte, replicas []storeReplica, streams []*newerStream) bool {
+func isSentByIntact(key []byte, replicas []cluster.StoreReplica, streams []*newerStream) bool {
 	return slices.ContainsFunc(streams, func(s *newerStream) bool {
 		return bytes.Equal(s.passedKey, key) && !bytes.Equal(s.head.Key, key) &&
 			slices.ContainsFunc(replicas,
-				func(p storeReplica) bool { return p.on == s.on && p.Gaps == "" })
+				func(p cluster.StoreReplica) bool { return p.On == s.on && p.Gaps == "" })
 	})
 }
 
 // joinReplicas makes one version of those at which some streams stand. replicas are those of its
 // key, the best one first. It returns nil if none of them has the version, or if it was never
 // committed.
-func joinReplicas(replicas []storeReplica, streams []*newerStream) *NewerVersion {
-	const usualReplicas = 5                          // so that found needs no allocation
-	found := make([]*NewerVersion, 0, usualReplicas) // the best replica first
+func joinReplicas(replicas []cluster.StoreReplica, streams []*newerStream) *Version {
+	const usualReplicas = 5                     // so that found needs no allocation
+	found := make([]*Version, 0, usualReplicas) // the best replica first
 	onBest := false
 	for rank, r := range replicas {
-		i := slices.IndexFunc(streams, func(s *newerStream) bool { return s.on == r.on })
+		i := slices.IndexFunc(streams, func(s *newerStream) bool { return s.on == r.On })
 		if i < 0 {
 			continue
 		}
 		onBest = onBest || rank == 0
-		if v := &streams[i].head; onBest || !v.unapplied || !replicas[0].overwritesLogOf(r) {
+		if v := &streams[i].head; onBest || !v.unapplied || !overwritesLog(replicas[0], r) {
 			found = append(found, v)
 		}
 	}
 	if len(found) == 0 {
 		return nil
 	}
-	countVotes := func(v *NewerVersion) (votes int) {
+	countVotes := func(v *Version) (votes int) {
 		if v.Err != nil || v.StartTS > v.CommitTS { // such a record is certainly wrong
 			return 0
 		}
@@ -218,23 +226,23 @@ func joinReplicas(replicas []storeReplica, streams []*newerStream) *NewerVersion
 		return votes
 	}
 	v := slices.MaxFunc(found,
-		func(a, b *NewerVersion) int { return countVotes(a) - countVotes(b) })
+		func(a, b *Version) int { return countVotes(a) - countVotes(b) })
 	v.Replicas, v.OnBest = int64(len(found)), onBest
 	return v
 }
 
-// overwritesLogOf tells whether the best replica p proves that an entry of another replica was
+// overwritesLog tells whether the best replica p proves that an entry of another replica was
 // never committed, by lacking its writes. A deposed leader keeps such entries of an older term.
-func (p storeReplica) overwritesLogOf(o storeReplica) bool {
+func overwritesLog(p, o cluster.StoreReplica) bool {
 	return p.Gaps == "" && p.Stopped == "" &&
 		(p.Term > o.Term || p.Region.Epoch.Version > o.Region.Epoch.Version)
 }
 
 // newerStream has the versions of one store.
 type newerStream struct {
-	decoder
-	on   *Member
-	head NewerVersion // the next version
+	*cluster.Decoder
+	on   *cluster.Member
+	head Version // the next version
 	// passedKey is the key of the version before head.
 	passedKey []byte
 }
@@ -248,15 +256,13 @@ func (s *newerStream) compare(o *newerStream) int {
 func (s *newerStream) advance() (bool, error) {
 	v := &s.head
 	s.passedKey = append(s.passedKey[:0], v.Key...)
-	kind, err := s.next(&v.Row)
-	if err != nil {
+	if more, err := s.ReadRow(&v.Row); err != nil {
 		return false, err
-	}
-	if kind == kindEnd {
+	} else if !more {
 		return false, s.End()
 	}
 	var facts [4]uint64 // as writeNewer writes them
-	if err := s.readNumbers(facts[:]); err != nil {
+	if err := s.ReadNumbers(facts[:]); err != nil {
 		return false, err
 	}
 	v.RecordSize, v.ValueSize = int64(facts[0]), int64(facts[1])

@@ -1,4 +1,4 @@
-package cluster
+package newer
 
 import (
 	"bytes"
@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -23,7 +24,7 @@ import (
 // Previous replaces the placeholders of kept.go.
 type Previous struct {
 	// Cluster has the repaired stores, which must answer by AttachPrevious. It may be nil.
-	Cluster *Cluster
+	Cluster *cluster.Cluster
 	T       mvcc.TS
 	// SafePoint is the highest one that GC may have used since the rewind; 0: no store has run.
 	SafePoint mvcc.TS
@@ -31,7 +32,7 @@ type Previous struct {
 	Unproven int64
 }
 
-// rowsAtT answers askPrevious. It is no Local, because that of the undo files takes its place.
+// rowsAtT answers askPrevious. It is no cluster.Local, because the undo files have that.
 type rowsAtT struct{ store *scan.Store }
 
 // AttachPrevious makes an opened store answer Previous.Fill.
@@ -47,9 +48,9 @@ var askPrevious = rpc.NewStream("read/previous", rpc.Writes(rowsAtT.write))
 
 func (a rowsAtT) write(ctx context.Context, q previousQuery, w io.Writer) (err error) {
 	atT, atSafePoint := a.store.NewRowProbe(q.T), a.store.NewRowProbe(q.SafePoint)
-	values := versionValues{store: a.store, keys: scan.SpanOf(nil, nil)}
-	defer func() { err = cmp.Or(err, atT.Close(), atSafePoint.Close(), values.close()) }()
-	out := newEncoder(w)
+	values := cluster.NewLongValues(a.store)
+	defer func() { err = cmp.Or(err, atT.Close(), atSafePoint.Close(), values.Close()) }()
+	out := cluster.NewEncoder(w)
 	var key []byte
 	for _, user := range q.Keys {
 		key = mvcc.EncodeBytes(append(key[:0], mvcc.DataPrefix), user)
@@ -58,18 +59,18 @@ func (a rowsAtT) write(ctx context.Context, q previousQuery, w io.Writer) (err e
 		if q.SafePoint > q.T {
 			probe = atSafePoint
 		}
-		row, err := findVersion(probe, &values, key, user)
+		row, err := findVersion(probe, values, key, user)
 		if err != nil {
 			return err
 		}
 		switch {
 		case row.Err != nil || row.CommitTS > q.T || row.Key == nil && q.SafePoint > q.T:
-			row = Row{Deleted: true, CommitTS: placeholder}
+			row = cluster.Row{Deleted: true, CommitTS: placeholder}
 		case row.Key == nil:
-			row = Row{Deleted: true, CommitTS: provenAbsent}
+			row = cluster.Row{Deleted: true, CommitTS: provenAbsent}
 		}
 		row.Key = nil // the caller knows it
-		if err := out.writeRow(&row); err != nil {
+		if err := out.WriteRow(&row); err != nil {
 			return err
 		}
 	}
@@ -78,15 +79,16 @@ func (a rowsAtT) write(ctx context.Context, q previousQuery, w io.Writer) (err e
 
 // findVersion returns the version that a probe finds, with its value; the zero Row if there is
 // none. If damage hides it, Row.Err is set. key is the database key of user, without a timestamp.
-func findVersion(probe *scan.RowProbe, values *versionValues, key, user []byte) (Row, error) {
+func findVersion(probe *scan.RowProbe, values *cluster.LongValues,
+	key, user []byte) (cluster.Row, error) {
 	commit, record, err := probe.Find(key)
 	if commit == 0 && err == nil || errs.IgnoreUnreadable(err) != nil {
-		return Row{}, err
+		return cluster.Row{}, err
 	}
 	if err != nil {
-		return Row{Key: user, Err: err}, nil
+		return cluster.Row{Key: user, Err: err}, nil
 	}
-	row := Row{Key: user, CommitTS: commit, Deleted: record == nil}
+	row := cluster.Row{Key: user, CommitTS: commit, Deleted: record == nil}
 	if record == nil {
 		return row, nil
 	}
@@ -94,7 +96,7 @@ func findVersion(probe *scan.RowProbe, values *versionValues, key, user []byte) 
 	if write, row.Err = mvcc.ParseWrite(record); row.Err != nil {
 		return row, nil
 	}
-	err = values.fill(&row, write)
+	err = values.Fill(&row, write)
 	return row, err
 }
 
@@ -104,18 +106,24 @@ const lookupWeight, rowWeight = 1 << 20, 96
 
 // lookup has consecutive versions. The stores look up their placeholders in the background.
 type lookup struct {
-	versions []Row
+	versions []cluster.Row
 	data     []byte // their keys and values
 	// asked has the previous versions to look up, and keys their keys for each store.
 	asked   []askedVersion
-	keys    map[*Member][][]byte
-	answers streams
+	keys    map[*cluster.Member][][]byte
+	answers map[*cluster.Member]*cluster.Decoder
+}
+
+func (l *lookup) close() {
+	for _, answer := range l.answers {
+		answer.Close()
+	}
 }
 
 // askedVersion is a place in lookup.versions. on is nil if no store can answer.
 type askedVersion struct {
 	place int
-	on    *Member
+	on    *cluster.Member
 }
 
 var errUnproven = errs.Corruptf("", 0, "the previous version may be gone")
@@ -125,12 +133,12 @@ var errUnproven = errs.Corruptf("", 0, "the previous version may be gone")
 //
 // The newest previous version of all replicas counts. So a placeholder is looked up even if another
 // replica has sent a version: GC or a fault may have taken a newer one from that replica.
-func (p *Previous) Fill(ctx context.Context, list func(add func(*Row) error) error,
-	add func(*Row) error) error {
+func (p *Previous) Fill(ctx context.Context, list func(add func(*cluster.Row) error) error,
+	add func(*cluster.Row) error) error {
 	p.Unproven = 0
 	// While the stores answer for one lookup, the next one is filled.
 	running, filling := new(lookup), new(lookup)
-	defer func() { running.answers.close(); filling.answers.close() }()
+	defer func() { running.close(); filling.close() }()
 	advance := func() error {
 		p.start(ctx, filling)
 		err := p.finish(running, add)
@@ -138,7 +146,7 @@ func (p *Previous) Fill(ctx context.Context, list func(add func(*Row) error) err
 		return err
 	}
 	var answered []byte // the last key that has got a previous version
-	err := list(func(v *Row) error {
+	err := list(func(v *cluster.Row) error {
 		isPrevious := v.CommitTS <= p.T
 		if !isPrevious && len(filling.data)+rowWeight*len(filling.versions) >= lookupWeight {
 			if err := advance(); err != nil {
@@ -166,7 +174,7 @@ func (p *Previous) Fill(ctx context.Context, list func(add func(*Row) error) err
 }
 
 // collect copies a version into l. If l.data grows, the earlier versions keep its old array.
-func (l *lookup) collect(v *Row) {
+func (l *lookup) collect(v *cluster.Row) {
 	key := len(l.data)
 	value := key + len(v.Key)
 	l.data = append(append(l.data, v.Key...), v.Value...)
@@ -176,48 +184,48 @@ func (l *lookup) collect(v *Row) {
 }
 
 // askForLast lets m look up the row of the last version.
-func (l *lookup) askForLast(m *Member) {
+func (l *lookup) askForLast(m *cluster.Member) {
 	last := len(l.versions) - 1
 	l.asked = append(l.asked, askedVersion{last, m})
 	if m != nil {
 		if l.keys == nil {
-			l.keys = map[*Member][][]byte{}
+			l.keys = map[*cluster.Member][][]byte{}
 		}
 		l.keys[m] = append(l.keys[m], l.versions[last].Key)
 	}
 }
 
 // chooseStore returns the store with the best replica of a row; nil if that may be missing rows.
-func (p *Previous) chooseStore(user []byte) *Member {
+func (p *Previous) chooseStore(user []byte) *cluster.Member {
 	if p.Cluster == nil {
 		return nil
 	}
-	for _, r := range keyrange.At(p.Cluster.ranges, mvcc.LockKey(user)).replicas {
-		if !r.hasUnknownRows() && (r.Gaps == "" || p.SafePoint == 0) {
-			return r.on
+	for _, r := range keyrange.At(p.Cluster.Ranges(), mvcc.LockKey(user)).Readable() {
+		if !r.HasUnknownRows() && (r.Gaps == "" || p.SafePoint == 0) {
+			return r.On
 		}
 	}
 	return nil
 }
 
 func (p *Previous) start(ctx context.Context, l *lookup) {
-	l.answers = streams{}
+	l.answers = map[*cluster.Member]*cluster.Decoder{}
 	for m, keys := range l.keys {
 		q := previousQuery{T: p.T, SafePoint: p.SafePoint, Keys: keys}
-		l.answers[m] = &decoder{Stream: newStream(ctx, m, buffersAhead/len(l.keys),
-			func(ctx context.Context, w io.Writer) error { return askPrevious.Copy(ctx, m, q, w) })}
+		l.answers[m] = cluster.NewDecoder(ctx, m, buffersAhead/len(l.keys),
+			func(ctx context.Context, w io.Writer) error { return askPrevious.Copy(ctx, m, q, w) })
 	}
 }
 
 // finish passes the versions of l to add, and empties l.
-func (p *Previous) finish(l *lookup, add func(*Row) error) error {
+func (p *Previous) finish(l *lookup, add func(*cluster.Row) error) error {
 	asked := l.asked
-	var found Row
+	var found cluster.Row
 	for i := range l.versions {
 		v := &l.versions[i]
 		if key := v.Key; len(asked) > 0 && asked[0].place == i {
 			if m := asked[0].on; m != nil {
-				if _, err := l.answers[m].next(&found); err != nil {
+				if _, err := l.answers[m].ReadRow(&found); err != nil {
 					return err
 				}
 				if v.CommitTS <= found.CommitTS && found.CommitTS <= p.T {
@@ -225,7 +233,7 @@ func (p *Previous) finish(l *lookup, add func(*Row) error) error {
 				}
 			}
 			if isPlaceholder(v) {
-				*v = Row{Err: errUnproven}
+				*v = cluster.Row{Err: errUnproven}
 				p.Unproven++
 			}
 			v.Key, asked = key, asked[1:]
@@ -239,7 +247,7 @@ func (p *Previous) finish(l *lookup, add func(*Row) error) error {
 			return err
 		}
 	}
-	l.answers.close()
+	l.close()
 	*l = lookup{versions: l.versions[:0], data: l.data[:0], asked: l.asked[:0]}
 	return nil
 }

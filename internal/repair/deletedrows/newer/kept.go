@@ -1,4 +1,4 @@
-package cluster
+package newer
 
 import (
 	"bytes"
@@ -8,19 +8,20 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// After a rewind, the undo files of the stores answer Newer.Each as the stores did before it. They
+// After a rewind, the undo files of the stores answer List.Each as the stores did before it. They
 // have all versions after T, but not each previous one. In place of such a version they send a
 // placeholder, and previous.go looks it up in the repaired stores.
 
 // Kept describes the undo files of one store.
 type Kept struct {
 	// Info is that of the store before the rewind, after it had applied all log entries.
-	Info *Info
+	Info *cluster.Info
 	// AppliedSeq is the last sequence number before these entries.
 	AppliedSeq uint64
 	// Absent and Hidden are sorted results of HashRow. These rows had no value at T, or damage has
@@ -29,55 +30,52 @@ type Kept struct {
 	// IsPartial tells that previous versions may be missing, except in Complete. They were then in
 	// the SSTs of Unkept. Each list of SSTs is sorted.
 	IsPartial bool
-	Complete  []Span
+	Complete  []cluster.Span
 	Unkept    [][]UnkeptSST
 }
 
 // UnkeptSST is an SST that the rewind has left in the store. It has no version after Newest.
 type UnkeptSST struct {
-	Span
+	cluster.Span
 	Newest mvcc.TS
 }
 
 // HashRow returns the hash of the database key of a row, without a timestamp.
 func HashRow(row []byte) uint64 { return xxh3.Hash(row) }
 
-// AttachKept makes an opened excerpt answer Open, with Options.Applied, and Newer.
+// AttachKept makes an opened excerpt answer cluster.Open, with Options.Applied, and List.
 func AttachKept(to *rpc.Local, s *scan.Store, k *Kept) {
-	l := Attach(to, s, 1)
-	l.kept = k
+	cluster.AttachDescribed(to, s, k.Info, k.AppliedSeq)
+	to.Attach(k)
 	// Only the price of a rewind needs this answer.
-	l.ExistedAt = func(mvcc.TS, []byte) (bool, bool) { return false, true }
+	to.Attach(ExistedAt(func(mvcc.TS, []byte) (bool, bool) { return false, true }))
 }
 
-// AppliedSeq returns the last sequence number before the entries that Open has applied in memory.
-func (l *Local) AppliedSeq() uint64 { return l.appliedSeq }
-
-// The commit_ts of two deletions that stand for a previous version. Newer.Each sends them after any
+// The commit_ts of two deletions that stand for a previous version. List.Each sends them after any
 // true one, and the certain one first.
 const (
 	placeholder  mvcc.TS = 0
 	provenAbsent mvcc.TS = 1
 )
 
-func isPlaceholder(r *Row) bool { return r.Deleted && r.CommitTS == placeholder }
+func isPlaceholder(r *cluster.Row) bool { return r.Deleted && r.CommitTS == placeholder }
 
 var errHidden = errs.Corruptf("", 0, "damage has hidden the previous version")
 
 // correctPrevious replaces the previous version that the undo files have of a row, unless that is
 // proven to be the true one. found is the zero Row if they have none.
-func (k *Kept) correctPrevious(row *newerRow, found *Row) {
+func (k *Kept) correctPrevious(row *newerRow, found *cluster.Row) {
 	hash := HashRow(row.key)
 	_, isHidden := slices.BinarySearch(k.Hidden, hash)
 	_, isAbsent := slices.BinarySearch(k.Absent, hash)
 	switch {
 	case isHidden:
-		*found = Row{Key: row.user, Err: errHidden}
+		*found = cluster.Row{Key: row.user, Err: errHidden}
 	case !k.IsPartial || keyrange.HasKey(k.Complete, row.key):
 	case !isAbsent && (found.Err != nil || k.mayLack(row.key, found.CommitTS)):
-		*found = Row{Key: row.user, Deleted: true, CommitTS: placeholder}
+		*found = cluster.Row{Key: row.user, Deleted: true, CommitTS: placeholder}
 	case isAbsent || found.Key == nil:
-		*found = Row{Key: row.user, Deleted: true, CommitTS: provenAbsent}
+		*found = cluster.Row{Key: row.user, Deleted: true, CommitTS: provenAbsent}
 	}
 }
 
@@ -99,10 +97,10 @@ func (k *Kept) mayLack(row []byte, after mvcc.TS) bool {
 
 // SpansWhereBest returns the keys for which no other store of the cluster has a version that m is
 // missing.
-func (c *Cluster) SpansWhereBest(m *Member) (spans []Span) {
-	for _, r := range c.ranges {
-		i := slices.IndexFunc(r.holders, func(p storeReplica) bool { return p.on == m })
-		if len(r.holders) == 0 || i >= 0 && r.holders[i].hasAllOf(r.holders) {
+func SpansWhereBest(c *cluster.Cluster, m *cluster.Member) (spans []cluster.Span) {
+	for _, r := range c.Ranges() {
+		i := slices.IndexFunc(r.Holders, func(p cluster.StoreReplica) bool { return p.On == m })
+		if len(r.Holders) == 0 || i >= 0 && hasAllOf(r.Holders[i], r.Holders) {
 			spans = keyrange.Append(spans, r.Span)
 		}
 	}
@@ -110,9 +108,9 @@ func (c *Cluster) SpansWhereBest(m *Member) (spans []Span) {
 }
 
 // hasAllOf tells whether p is intact, and has applied all that some replicas of its keys have.
-func (p storeReplica) hasAllOf(others []storeReplica) bool {
-	return p.Gaps == "" && p.Stopped == "" && !p.hasUnknownRows() &&
-		!slices.ContainsFunc(others, func(o storeReplica) bool {
+func hasAllOf(p cluster.StoreReplica, others []cluster.StoreReplica) bool {
+	return p.Gaps == "" && p.Stopped == "" && !p.HasUnknownRows() &&
+		!slices.ContainsFunc(others, func(o cluster.StoreReplica) bool {
 			if o.Region.ID == p.Region.ID {
 				return o.Index > p.Index
 			}
