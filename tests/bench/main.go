@@ -293,7 +293,10 @@ func once(dir, work, name string, args ...string) (usage, error) {
 	return run(name, args...)
 }
 
-func run(name string, args ...string) (usage, error) {
+func run(name string, args ...string) (usage, error) { return runExpecting(0, name, args...) }
+
+// runExpecting is run for a program that must end with an exit status.
+func runExpecting(status int, name string, args ...string) (usage, error) {
 	syscall.Sync()
 	cmd := exec.Command(name, args...)
 	// A rewind saves its deleted rows in the current directory, and would reuse an earlier file.
@@ -313,9 +316,9 @@ func run(name string, args ...string) (usage, error) {
 	err = cmd.Run()
 	u := usage{wall: time.Since(began).Seconds(), stolen: stolen() - before, out: out.String(),
 		errOut: errs.String()}
-	if err != nil {
-		return u, fmt.Errorf("%s %s: %w\n%s%s", name, strings.Join(args, " "), err, out.String(),
-			errs.String())
+	if cmd.ProcessState.ExitCode() != status {
+		return u, fmt.Errorf("%s %s: %v, instead of status %d\n%s%s", name, strings.Join(args, " "),
+			err, status, out.String(), errs.String())
 	}
 	u.cpu = (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds()
 	if ru, ok := cmd.ProcessState.SysUsage().(*syscall.Rusage); ok {

@@ -25,6 +25,7 @@ const mostEstimateError = 2
 type siteCommand struct {
 	name, flags         string
 	ofStores, ofInspect float64
+	status              int
 }
 
 // siteCommands begins with inspect, which only opens the stores.
@@ -32,12 +33,16 @@ func siteCommands() []siteCommand {
 	known := " --safe-point " + safePoint.String()
 	repair := known + " --failed-stores=3,4,5 --yes"
 	from, to := ago(4500*time.Millisecond), ago(3*time.Second) // all regions have reached that
+	// Two replicas of five cannot prove that no write is missing.
+	const unproven = 2
 	return []siteCommand{
 		{name: "inspect"},
 		{name: "check --quick", flags: known, ofInspect: 2},
 		{name: "check", flags: known, ofStores: mostRead},
-		{name: "diff", flags: fmt.Sprintf("%s --from %s --to %s", known, from, to), ofInspect: 2},
-		{name: "history", flags: fmt.Sprintf(" --since %s --until %s", from, to), ofInspect: 2},
+		{name: "diff", flags: fmt.Sprintf("%s --from %s --to %s", known, from, to), ofInspect: 2,
+			status: unproven},
+		{name: "history", flags: fmt.Sprintf(" --since %s --until %s", from, to), ofInspect: 2,
+			status: unproven},
 		{name: "recover", flags: repair, ofStores: mostRead},
 		{name: "recover --to-ts consistent", flags: repair},
 		{name: "recover --quick", flags: repair},
@@ -83,7 +88,7 @@ func (b *runner) measureSite(s shape, percent int) (failed error) {
 			return err
 		}
 		args := strings.Fields(c.name + c.flags + " --progress=none")
-		u, err := run(b.ours, append(args, storeDirs(work, 2)...)...)
+		u, err := runExpecting(c.status, b.ours, append(args, storeDirs(work, 2)...)...)
 		if err != nil {
 			return err
 		}
