@@ -11,9 +11,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clone copies a store; SSTs, blob files and raft logs, which nobody changes, are hard links.
+// clone copies a store. SSTs and blob files, which nobody changes, are hard links. Raft logs are
+// not: a repair would first copy them, because TiKV writes them in place.
 func clone(src, dst string) error {
-	return cloneWith(os.Link, src, dst, ".sst", ".blob", ".raftlog")
+	return cloneWith(os.Link, src, dst, ".sst", ".blob")
 }
 
 // cloneWith replaces dst by a copy of src. It calls link for the files with one of the extensions.
