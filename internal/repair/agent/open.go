@@ -63,7 +63,7 @@ type openedStore struct {
 func openAny(so scan.Options, how Reading,
 	open func(scan.Options) (*scan.Store, error)) (*openedStore, error) {
 	// Remember where compacted raft log entries are: they may give lost records back.
-	so.History = how == ReadAll
+	so.History = so.History || how == ReadAll
 	s := new(openedStore)
 	if how != ReadAll {
 		so.OnDamage = func(err error) { s.firstDamage.CompareAndSwap(nil, &err) }
@@ -164,7 +164,7 @@ var Open = rpc.New("store/open", (*agent).open).Checked(rpc.NotNil)
 func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	a.closeStore()
 	so := a.startJob(ctx, j)
-	so.Memo = &a.memo
+	so.Memo, so.History = &a.memo, j.Quick // Probe reads the compacted entries
 	if j.Sums != nil {
 		// A pass over all rows will then also compute the checksum of each replica.
 		so.Sums = &scan.Sums{Rule: *j.Sums, At: j.T}
