@@ -3,6 +3,7 @@ package faults
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -62,6 +63,15 @@ func (v *verdict) mayLack(row string, x version) bool {
 	return v.excusesDrop(row) || v.excuses(lockStays, v.locks[prewrite{row, x.start}])
 }
 
+// lacksValueAt tells whether GC has taken a long value that a reader at t needs, and has left its
+// version.
+func (l *life) lacksValueAt(t mvcc.TS) bool {
+	return l.age.valuesFirst && slices.ContainsFunc(keysOf(l.history), func(row string) bool {
+		x := l.history.at(row, t)
+		return x.exists() && len(x.value) > math.MaxUint8 && l.isGarbage(row, x)
+	})
+}
+
 // workQuickly plays both operators, and judges the quick one.
 func (p *person) workQuickly() ending {
 	// Other variants judge the full repair, so its findings do not count here.
@@ -89,11 +99,9 @@ func (p *person) workQuickly() ending {
 	}
 	isNamed := p.runDeferredChecks()
 	hasReadAll := strings.Contains(p.story.String(), "reading all files")
-	isBelowSafePoint := v.at < p.life.safePoint ||
-		strings.Contains(p.story.String(), "--force=safe-point-above-t")
 	if (isNamed || hasReadAll) && p.undamaged() &&
 		!p.excuses(valuesDestroyed, p.life.age.halfDestroyed && p.life.dropped != 0) &&
-		!p.excuses(valuesCollected, !isNamed && p.life.age.valuesFirst && isBelowSafePoint) {
+		!p.excuses(valuesCollected, !isNamed && p.life.lacksValueAt(p.toTS)) {
 		p.find(falseAlarm, "without a fault, --quick reads all (%t), or a deferred check fails (%t)",
 			hasReadAll, isNamed)
 	}
