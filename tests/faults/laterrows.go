@@ -35,6 +35,7 @@ func (p *person) saveLater(end screen) (file []byte) {
 	if name == nil {
 		return file
 	}
+	p.hasComparedFiles = true
 	got := bytes.Split(file, []byte("\n"))
 	for i, want := range bytes.Split(immediate, []byte("\n")) {
 		if !bytes.Equal(got[i], want) {

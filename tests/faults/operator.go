@@ -60,6 +60,8 @@ type person struct {
 	repairs  []doneRepair
 	findings []finding
 	excused  []*excuse // each once
+	// hasComparedFiles is set by saveLater.
+	hasComparedFiles bool
 }
 
 // doneRepair is a repair that has ended with the status 0.

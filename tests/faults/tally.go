@@ -41,7 +41,9 @@ func (p *person) excuses(e *excuse, holds bool) bool {
 type tally struct {
 	endings map[ending]int
 	failed  int
-	excused map[*excuse][]uint64 // the seeds that have needed it
+	// compared counts the outages in which saveLater has compared two files.
+	compared int
+	excused  map[*excuse][]uint64 // the seeds that have needed it
 }
 
 func newTally() *tally {
@@ -51,6 +53,9 @@ func newTally() *tally {
 func (t *tally) add(run played) {
 	t.endings[run.ending]++
 	t.failed += min(len(run.findings), 1)
+	if run.hasComparedFiles {
+		t.compared++
+	}
 	for _, e := range run.excused {
 		t.excused[e] = append(t.excused[e], run.seed)
 	}
@@ -64,6 +69,7 @@ func (t *tally) String() string {
 	}
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s; %d with a finding\n", strings.Join(counts, ", "), t.failed)
+	fmt.Fprintf(&b, "%d compared the later deleted-rows file with the immediate one\n", t.compared)
 	const line = "%7v  %10v  %-22s  %s\n"
 	fmt.Fprintf(&b, line, "outages", "first seed", "excuse", "reason")
 	byName := func(a, b *excuse) int { return cmp.Compare(a.name, b.name) }
