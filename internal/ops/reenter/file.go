@@ -2,6 +2,8 @@ package reenter
 
 import (
 	"bufio"
+	"bytes"
+	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -138,12 +140,15 @@ func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, e
 	defer progress.Begin(f.fs, "reading the deleted-rows file").Reads(f.size).End()
 	var last line
 	var count, offset int64
-	all := io.TeeReader(io.NewSectionReader(f, 0, f.size), copyTo)
-	err := f.eachText(all, f.size, func(text string) error {
+	err := f.eachText(extent{0, f.size}, copyTo, func(text string) error {
 		if last.end.Exists() {
 			return f.refuseUndone()
 		}
 		count++
+		if hasTooManyValues(text) {
+			return f.refuse(fmt.Sprint("line ", count,
+				" has too many fields, or is nested too deeply"))
+		}
 		var ok bool
 		if gjson.Valid(text) {
 			last, ok = parseLine(text)
@@ -178,32 +183,79 @@ func (f *file) parseClosing(end gjson.Result, lines int64) (c closing, _ error) 
 
 // eachLine calls use for the lines at a place that scan has reported.
 func (f *file) eachLine(at extent, use func(*line) error) error {
-	return f.eachText(io.NewSectionReader(f, at.offset, at.length), at.length,
-		func(text string) error {
-			l, ok := parseLine(text)
-			if !ok {
-				return f.refuse("it has changed while it was read")
-			}
-			return use(&l)
-		})
+	return f.eachText(at, io.Discard, func(text string) error {
+		l, ok := parseLine(text)
+		if !ok {
+			return f.refuse("it has changed while it was read")
+		}
+		return use(&l)
+	})
 }
 
-// eachText calls use for each line of r, with its line feed. r must have size bytes.
-func (f *file) eachText(r io.Reader, size int64, use func(string) error) error {
-	in := bufio.NewReaderSize(r, int(min(size, 256<<10)))
-	for size > 0 {
-		text, err := in.ReadString('\n')
-		if size -= int64(len(text)); err == io.EOF && size > 0 {
-			err = io.ErrUnexpectedEOF
+// The limits of a line. TiDB allows a row of 120 MiB, which a line has up to four times in hex.
+// It allows 4,096 columns, of which a line has each twice, and perhaps as an object.
+const (
+	maxLineBytes  = 1 << 30
+	maxLineValues = 20_000
+)
+
+// eachText calls use for each line at a place, with its line feed. All bytes also go to copyTo. A
+// line that exceeds the buffer takes memory only once its end is found. At a zero byte, which JSON
+// cannot have, use gets "" in place of such a line, and must fail.
+func (f *file) eachText(at extent, copyTo io.Writer, use func(string) error) error {
+	in := bufio.NewReaderSize(io.TeeReader(io.NewSectionReader(f, at.offset, at.length), copyTo),
+		int(min(at.length, 256<<10)))
+	for start, end := at.offset, at.offset+at.length; start < end; {
+		part, err := in.ReadSlice('\n')
+		length := int64(len(part))
+		for err == bufio.ErrBufferFull && bytes.IndexByte(part, 0) < 0 {
+			part, err = in.ReadSlice('\n')
+			if length += int64(len(part)); length > maxLineBytes {
+				return f.refuse(fmt.Sprint("the line at byte ", start, " is longer than 1 GiB"))
+			}
 		}
-		if err != nil && err != io.EOF {
+		var text strings.Builder
+		switch {
+		case err == io.EOF && start+length < end:
+			return errs.IO("read", f.path, io.ErrUnexpectedEOF)
+		case err == bufio.ErrBufferFull:
+			return use("")
+		case err != nil && err != io.EOF:
 			return errs.IO("read", f.path, err)
+		case length == int64(len(part)):
+			text.Write(part)
+		default:
+			text.Grow(int(length))
+			_, err := io.CopyN(&text, io.NewSectionReader(f, start, length), length)
+			if err != nil {
+				return errs.IO("read", f.path, err)
+			}
 		}
-		if err := use(text); err != nil {
+		if err := use(text.String()); err != nil {
 			return err
 		}
+		start += length
 	}
 	return nil
+}
+
+// hasTooManyValues bounds the fields and the depth of a line, before a recursive parser sees it.
+func hasTooManyValues(text string) bool {
+	if len(text) <= maxLineValues {
+		return false
+	}
+	values, inString := 0, false
+	for i := 0; i < len(text) && values <= maxLineValues; i++ {
+		switch c := text[i]; {
+		case c == '"':
+			inString = !inString
+		case c == '\\':
+			i++
+		case !inString && (c == ',' || c == '{' || c == '['):
+			values++
+		}
+	}
+	return values > maxLineValues
 }
 
 // isIn tells whether the table of a line belongs to one of the databases.
