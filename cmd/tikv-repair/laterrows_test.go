@@ -172,7 +172,7 @@ func TestLaterFileGuessesNoPreviousVersion(t *testing.T) {
 		}
 	}
 	if len(got) != len(want) || marked == 0 || marked != r.UnprovenRows ||
-		!slices.Equal(r.Doubts, []string{deletedrows.MaybeCollected}) {
+		!slices.Equal(r.Doubts, []string{deletedrows.MaybeCollected, deletedrows.Unreadable}) {
 		t.Errorf("%d of %d lines, %d marked: %+v", len(got), len(want), marked, r)
 	}
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -24,6 +25,41 @@ type RowsNote struct {
 	ComparesPrevious bool `json:"compares_previous,omitempty"`
 	// File describes Plan.DeletedRows once it is written. It is zero in plans of older releases.
 	File RowsFile `json:"file,omitzero"`
+	// Vote is kept because the undo files have no raft logs, by which it could be held again.
+	Vote RowsVote `json:"vote,omitzero"`
+}
+
+// RowsVote is what the comparison of the replicas has decided about the rows of a rewind.
+type RowsVote struct {
+	// HasNewer tells that it has compared the versions after T, and not only the rows at T.
+	HasNewer bool `json:"has_newer,omitempty"`
+	// Outvoted has the rows in which each store has a wrong record, or is missing one without a
+	// known cause. Unsure are the rows without a confirmed winner. All lists are sorted.
+	Outvoted map[uint64][]keyrange.Span `json:"outvoted,omitempty"`
+	Unsure   []keyrange.Span            `json:"unsure,omitempty"`
+}
+
+// VoteOnRows returns the decisions of an examination.
+func (e Examination) VoteOnRows() (v RowsVote) {
+	outvoted := e.Outvoted()
+	for _, d := range e.Differences {
+		for _, store := range d.Odd {
+			if lacks := d.Faults[store].Lacks; lacks != nil && !d.Rivals {
+				outvoted[store] = append(outvoted[store], lacks...)
+			}
+		}
+		if d.NoMajority && !d.Rivals {
+			v.Unsure = append(v.Unsure, d.Disputed...)
+		}
+		for _, r := range d.Unconfirmed {
+			v.Unsure = append(v.Unsure, r.Span)
+		}
+	}
+	for store, rows := range outvoted {
+		outvoted[store], v.Outvoted = keyrange.Union(rows), outvoted
+	}
+	v.Unsure = keyrange.Union(v.Unsure)
+	return v
 }
 
 // RowsFile describes a deleted-rows file as it was written, on the control host.

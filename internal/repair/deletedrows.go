@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
@@ -33,9 +34,9 @@ import (
 // deleted rows.
 func (d *driver) priceRewind(ctx context.Context) (err error) {
 	count := new(sumPreviews(d.members, (*agent.Preview).Estimate))
+	options := d.priceOptions()
 	if !d.mode.fromFiles {
-		if count, err = deletedrows.CountRewind(ctx, d.memberStores(), *count,
-			d.priceOptions()); err != nil {
+		if count, err = d.countAndVote(ctx, *count, &options); err != nil {
 			return err
 		}
 	}
@@ -48,11 +49,11 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 		}
 		c.Price, p.Verdict().Price = p.Price, p.Price
 	}
-	d.noteFactsForFile(count)
+	d.noteFactsForFile(count, options)
 	if p.Price.Rows == 0 {
 		return nil
 	}
-	return d.chooseRowsFile(ctx, count)
+	return d.chooseRowsFile(ctx, count, options)
 }
 
 func (d *driver) priceOptions() deletedrows.CountOptions {
@@ -65,7 +66,37 @@ func (d *driver) priceOptions() deletedrows.CountOptions {
 	}
 	o.ComparesValues = wish.MaySave(d.isEncrypted()) && d.options.Silent == nil
 	o.ComparesPrevious = d.plan.MayBeCollected() || d.replicasDiffer()
+	o.Vote = d.options.Plan.Examination.Before(o.T).VoteOnRows()
 	return o
+}
+
+// countAndVote counts the versions after T. The examination has compared only the rows at T. So if
+// a file is due, the replicas also vote on the later versions, wherever their checksums differ.
+func (d *driver) countAndVote(ctx context.Context, records deletedrows.Count,
+	o *deletedrows.CountOptions) (*deletedrows.Count, error) {
+	count, err := deletedrows.CountRewind(ctx, d.memberStores(), records, *o)
+	if err != nil || !o.ComparesValues || count.Txns == nil || count.Damage != nil {
+		return count, err
+	}
+	later := new(compare.Examination)
+	if len(count.Differing) > 0 {
+		const allVersions = 0
+		c := d.compareOptions(allVersions)
+		c.Spans, c.Unapplied, c.Rows = count.Differing, true, 0
+		// With another safe point than that of examineAtT, the stores would forget their sums.
+		c.SafePoint, c.Stale, c.RecentFirst = min(c.SafePoint, o.T), d.plan.MayBeCollected(), true
+		if later, err = compare.ExamineStores(ctx, d.memberStores(), c); err != nil {
+			return count, errs.IgnoreUnreadable(err)
+		}
+	}
+	found := later.Before(o.T)
+	o.Vote = d.options.Plan.Examination.Before(o.T).With(found).VoteOnRows()
+	o.Vote.HasNewer = true
+	if len(found.Outvoted()) == 0 {
+		return count, nil
+	}
+	// The first count may have taken a start_ts from a wrong replica.
+	return deletedrows.CountRewind(ctx, d.memberStores(), records, *o)
 }
 
 func (d *driver) replicasDiffer() bool { return len(d.options.Plan.Examination.Differences) > 0 }
@@ -75,11 +106,11 @@ func (d *driver) isEncrypted() bool {
 }
 
 // noteFactsForFile puts all into the plan that the file needs besides the versions.
-func (d *driver) noteFactsForFile(count *deletedrows.Count) {
+func (d *driver) noteFactsForFile(count *deletedrows.Count, o deletedrows.CountOptions) {
 	d.summarizeLoss() // for the doubts
 	note := &plan.RowsNote{Declined: d.options.DeletedRows.File == deletedrows.None,
 		Doubts:           deletedrows.FindDoubts(d.plan, d.replicasDiffer()),
-		ComparesPrevious: d.priceOptions().ComparesPrevious, Tables: map[int64]report.TableName{}}
+		ComparesPrevious: o.ComparesPrevious, Vote: o.Vote, Tables: map[int64]report.TableName{}}
 	if c := d.plan.Consistency; c != nil && c.Outage != nil {
 		note.Partial = sortedMembers(c.Outage.Partial)
 		note.OnlyIndexesMissing = sortedMembers(c.Outage.OnlyIndexesMissing)
@@ -108,7 +139,8 @@ func (d *driver) listSpaceNeeded() map[string]int64 {
 }
 
 // chooseRowsFile decides whether the deleted rows are saved at once, and where.
-func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count) error {
+func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count,
+	o deletedrows.CountOptions) error {
 	if unsaved := d.options.DeletedRows.FindObstacle(count, d.isEncrypted()); unsaved != nil {
 		d.result.DeletedRows = unsaved
 		return nil
@@ -116,7 +148,7 @@ func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count) e
 	if count.Damage != nil {
 		return d.noteReceipt("", count.Damage)
 	}
-	job := &deletedrows.Job{Stores: d.memberStores(), CountOptions: d.priceOptions(), Count: count,
+	job := &deletedrows.Job{Stores: d.memberStores(), CountOptions: o, Count: count,
 		Note: d.plan.RowsNote, Threads: d.options.Threads, Memory: d.options.Memory}
 	d.rowsFile = job.NewFile(ctx, d.options.DeletedRows)
 	d.rowsFile.Reserved = d.listSpaceNeeded()

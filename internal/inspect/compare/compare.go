@@ -56,6 +56,8 @@ type Options struct {
 	// Logs lets different committed log entries count as a difference, even if no row shows one.
 	// A repair does not need that, because its planner compares the logs itself.
 	Logs bool
+	// Unapplied also compares the rows that unapplied entries write, in regions that are equal.
+	Unapplied bool
 	// SkipDamaged compares a replica with known damage by its sum. It reads its keys only if they
 	// can decide between other replicas.
 	SkipDamaged bool
@@ -350,7 +352,8 @@ func (c *comparison) compareAtLogEnd(ctx context.Context, all []*group) error {
 	var unfinished []*group
 	for i, g := range all {
 		r := &c.out.Regions[i]
-		if _, end := logEnd(g); r.Verdict == Differs && !r.Rivals && !r.Unread && end > g.index {
+		isWanted := r.Verdict == Differs || c.options.Unapplied
+		if _, end := logEnd(g); isWanted && !r.Rivals && !r.Unread && end > g.index {
 			again[g], unfinished = true, append(unfinished, g)
 		}
 	}

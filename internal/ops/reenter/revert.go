@@ -140,6 +140,7 @@ var doubtTexts = map[deletedrows.Doubt]string{
 	deletedrows.Unlisted:       "a store had versions that could not be saved",
 	deletedrows.MaybeCollected: "GC may have deleted the rows of T",
 	deletedrows.ReplicasDiffer: "the replicas had different rows",
+	deletedrows.Unreadable:     "values are destroyed",
 	noEnd: "the last line has no field end: unless release 0.8.0 or earlier has written the " +
 		"file, it is truncated or filtered",
 }

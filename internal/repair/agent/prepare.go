@@ -7,7 +7,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
@@ -155,12 +155,12 @@ func (a *agent) mustStayFenced(args Preparation) bool {
 	return a.options.Command == CommandApply && (changedStoreCount > 1 || changesOnlyAnother)
 }
 
-// attachReaders makes a store answer the guard, MakePreview, and the packages tsbounds and
-// deletedrows. The answers describe the data as the change leaves them.
+// attachReaders makes a store answer the guard, MakePreview, and the packages tsbounds, compare
+// and deletedrows. The answers describe the data as the change leaves them.
 func (w *writer) attachReaders(local *rpc.Local, change *storeChange) {
 	w.setPart(local, &change.Part)
 	tsbounds.Attach(local, change.Store)
-	rows := cluster.Attach(local, change.Store, change.threads)
+	rows := compare.Attach(local, change.Store, change.threads)
 	tellGaps(rows, change.heal)
 	rows.Strays = change.listStrays
 	local.Attach(newer.ExistedAt(change.existedAt))

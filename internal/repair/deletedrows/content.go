@@ -28,7 +28,7 @@ type Content struct {
 	// OnlyIndexesMissing is true for those of them whose known missing keys are all index entries.
 	OnlyIndexesMissing map[mvcc.TS]bool
 	// Doubts returns those for the last line, when all others are encoded.
-	Doubts func() []Doubt
+	Doubts func(Marked) []Doubt
 	// Threads and Memory limit the encoding. A Memory of 0 is no limit.
 	Threads int
 	Memory  int64
@@ -69,7 +69,7 @@ func (c *Content) encode(ctx context.Context, w io.Writer, wrote func(lines int6
 	if err := p.workers.Wait(); err != nil || p.lines == 0 {
 		return err
 	}
-	return writeAll(w, c.encodeEnd(p.lines))
+	return writeAll(w, c.encodeEnd(p.lines, p.marked))
 }
 
 func writeAll(w io.Writer, parts ...[]byte) error {
@@ -92,8 +92,9 @@ type pipeline struct {
 	room *fsys.Budget
 	// written has batches for reuse.
 	written sync.Pool
-	// lines counts the lines that writeInOrder has written.
-	lines int64
+	// lines and marked count the lines that writeInOrder has written.
+	lines  int64
+	marked Marked
 }
 
 // batch has consecutive versions, and their lines. The line of a version needs the next one, so the
@@ -115,7 +116,7 @@ func (p *pipeline) newBatch() *batch {
 		b = &batch{encoder: newLineEncoder(p.Content)}
 	}
 	b.versions, b.data, b.text, b.lines = b.versions[:0], b.data[:0], b.text[:0], 0
-	b.encoded = make(chan struct{})
+	b.encoded, b.encoder.marked = make(chan struct{}), Marked{}
 	return b
 }
 
@@ -181,6 +182,8 @@ func (p *pipeline) writeInOrder(ctx context.Context, w io.Writer, wrote func(lin
 				return err
 			}
 			heldBack, p.lines = []byte(lineEnd), p.lines+b.lines
+			p.marked.Unreadable += b.encoder.marked.Unreadable
+			p.marked.Disputed += b.encoder.marked.Disputed
 		}
 		wrote(b.lines)
 		p.room.Release(b.weight())

@@ -127,7 +127,7 @@ func TestLinesEqualThoseOfEncodingJSON(t *testing.T) {
 	for seed := range uint64(6) {
 		c := &Content{T: 1 << 58, Threads: 1 << seed, Memory: int64(seed%2) * 64 * mib,
 			OnlyIndexesMissing: map[mvcc.TS]bool{4: true},
-			Doubts:             func() []Doubt { return []Doubt{OtherLoss} },
+			Doubts:             func(Marked) []Doubt { return []Doubt{OtherLoss} },
 			Partial:            map[mvcc.TS]bool{3: true, 4: true},
 			Reported: map[int64]report.TableName{
 				1: {DB: "shop", Name: "a<b\n\xff"}, 2: {DB: "店", Name: `"`, Partition: "p&0"}}}

@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
@@ -49,6 +50,8 @@ type Count struct {
 	PreviousBytes int64 `json:"-"`
 	// Agreement has the ranges whose versions only one replica needs to send; may be nil.
 	Agreement *newer.Agreement `json:"-"`
+	// Differing are the other ranges with several replicas; nil unless the values were compared.
+	Differing []cluster.Span `json:"-"`
 	// Schema defines the tables of the versions, as far as it is known.
 	Schema Schema `json:"-"`
 	// SchemaChanges are those that the rewind reverts.
@@ -82,6 +85,8 @@ type CountOptions struct {
 	// ComparesValues makes Count.Agreement hold for the values, which a deleted-rows file needs.
 	// ComparesPrevious extends it to the previous versions, which costs a lookup on each replica.
 	ComparesValues, ComparesPrevious bool
+	// Vote is that of the plan.RowsNote.
+	Vote plan.RowsVote
 	// IsServed selects the user keys for Count.Once; nil: all.
 	IsServed func(key []byte) bool
 	// InTurn asks the stores of a host one after the other.
@@ -120,7 +125,10 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 		if c.Agreement, err = list.FindAgreement(ctx, compared); err != nil {
 			return err
 		}
-		query.Agreement = c.Agreement
+		if isForFile {
+			c.Differing = list.Outside(c.Agreement, list.Span(nil, nil))
+		}
+		query.Agreement, query.Vote = c.Agreement, o.Vote
 		if err := list.Each(ctx, query, c.add); err != nil {
 			return err
 		}

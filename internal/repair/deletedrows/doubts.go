@@ -24,12 +24,15 @@ const (
 	Unlisted Doubt = "unlisted-versions"
 	// MaybeCollected: GC may have deleted the previous versions.
 	MaybeCollected Doubt = "maybe-collected"
-	// ReplicasDiffer: the repair has compared the replicas, and has found differences.
+	// ReplicasDiffer: the repair has found differences in the rows at T, or a line is disputed.
 	ReplicasDiffer Doubt = "replicas-differ"
+	// Unreadable: damage or GC has destroyed a value on all replicas that were read.
+	Unreadable Doubt = "unreadable-rows"
 )
 
 // allDoubts has their order in the file.
-var allDoubts = []Doubt{OtherLoss, OtherStores, Unlisted, MaybeCollected, ReplicasDiffer}
+var allDoubts = []Doubt{OtherLoss, OtherStores, Unlisted, MaybeCollected, ReplicasDiffer,
+	Unreadable}
 
 // FindDoubts returns the doubts that follow from the plan of a rewind. Early releases have left out
 // its loss summary.

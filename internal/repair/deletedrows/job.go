@@ -28,6 +28,8 @@ type Job struct {
 	Previous *newer.Previous
 	Threads  int
 	Memory   int64
+	// Marked counts the marked lines, once the file is written.
+	Marked Marked
 }
 
 // NewFile returns the file of the job. It is not written yet.
@@ -40,7 +42,9 @@ func (j *Job) NewFile(ctx context.Context, o Options) *File {
 func (j *Job) ListDoubts() []Doubt {
 	return slices.DeleteFunc(slices.Clone(allDoubts), func(d Doubt) bool {
 		isFound := d == Unlisted && !j.Count.Exact ||
-			d == MaybeCollected && j.Previous != nil && j.Previous.Unproven > 0
+			d == MaybeCollected && j.Previous != nil && j.Previous.Unproven > 0 ||
+			d == ReplicasDiffer && j.Marked.Disputed > 0 ||
+			d == Unreadable && j.Marked.Unreadable > 0
 		return !isFound && !slices.Contains(j.Doubts, d) && !slices.Contains(j.Note.Doubts, d)
 	})
 }
@@ -50,8 +54,10 @@ func (j *Job) ListDoubts() []Doubt {
 func (j *Job) write(ctx context.Context, o Options, w io.Writer) error {
 	content := &Content{T: j.T, Schema: j.Count.Schema, Reported: j.Note.Tables,
 		Partial: setOf(j.Note.Partial), OnlyIndexesMissing: setOf(j.Note.OnlyIndexesMissing),
-		Doubts: j.ListDoubts, Threads: j.Threads, Memory: j.Memory}
-	query := newer.Options{Rows: true, Previous: true, Agreement: j.Count.Agreement}
+		Threads: j.Threads, Memory: j.Memory,
+		Doubts: func(m Marked) []Doubt { j.Marked = m; return j.ListDoubts() }}
+	query := newer.Options{Rows: true, Previous: true, Agreement: j.Count.Agreement, Vote: j.Vote,
+		DisputesLone: !j.Vote.HasNewer && !slices.Contains(j.Note.Doubts, MaybeCollected)}
 	return readNewer(ctx, j.Stores, j.CountOptions, func(list newer.List) error {
 		lines := j.Count.Lines()
 		phase := progress.Begin(o.FS, "saving the deleted rows").

@@ -9,6 +9,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
@@ -23,6 +24,8 @@ import (
 //	[unreadable]          replaces row and value if damage has taken the value from all replicas
 //	[before], [before_value], [before_unreadable]
 //	                      the same for the previous version; before is null if there was no row
+//	[disputed]            a value may be wrong. The line has neither row nor before, so that
+//	                      nobody enters it unread
 //	[handle]              the row id in SQL as a string, because readers of JSON round numbers
 //	[partial]             the transaction is known to have more keys than the surviving stores
 //	[only_indexes_missing]
@@ -37,18 +40,22 @@ const lineEnd = "}\n"
 
 // encodeEnd returns the rest of the last line. Its field shows a reader that no line is missing. A
 // line of its own would break the readers that expect a version in each line.
-func (c *Content) encodeEnd(lines int64) []byte {
+func (c *Content) encodeEnd(lines int64, marked Marked) []byte {
 	end, _ := json.Marshal(struct { // it has only strings and numbers
 		T      mvcc.TS `json:"to_ts"`
 		Lines  int64   `json:"lines"`
 		Doubts []Doubt `json:"doubts,omitempty"`
-	}{c.T, lines, c.Doubts()})
+	}{c.T, lines, c.Doubts(marked)})
 	return []byte(`,"end":` + string(end) + lineEnd)
 }
+
+// Marked counts the lines with unreadable or before_unreadable, and those with disputed.
+type Marked struct{ Unreadable, Disputed int64 }
 
 // lineEncoder encodes lines. It is for one goroutine, and is fastest if the keys ascend.
 type lineEncoder struct {
 	*Content
+	marked Marked
 	// rowEncoders has an element for each definition of a table that a line has needed.
 	rowEncoders map[*tidb.TableInfo]rowEncoder
 
@@ -82,13 +89,15 @@ func (e *lineEncoder) appendLine(b []byte, v, next *cluster.Row) []byte {
 	b = appendTime(append(b, `,"commit_time":`...), v.CommitTS)
 	b = appendNumber(append(b, `,"transaction":`...), v.StartTS)
 	b = append(b, e.tableFields...)
-	hasValue := !v.Deleted && v.Err == nil
+	hasPrevious := bytes.Equal(next.Key, v.Key)
+	isDisputed := v.Err == newer.ErrDisputed || hasPrevious && next.Err == newer.ErrDisputed
+	hasValue := !v.Deleted && !isUnreadable(v)
 	if v.Deleted {
 		b = append(b, `,"change":"delete"`...)
 	} else {
 		b = append(b, `,"change":"put"`...)
 	}
-	if hasValue {
+	if hasValue && !isDisputed {
 		b = e.appendColumns(b, `,"row":`, v)
 	}
 	b = tidb.AppendJSONHex(append(b, `,"key":`...), v.Key)
@@ -99,13 +108,24 @@ func (e *lineEncoder) appendLine(b []byte, v, next *cluster.Row) []byte {
 		b = append(b, `,"unreadable":true`...)
 	}
 	switch {
-	case next.Deleted || !bytes.Equal(next.Key, v.Key):
-		b = append(b, `,"before":null`...)
-	case next.Err != nil:
+	case next.Deleted || !hasPrevious:
+		if !isDisputed {
+			b = append(b, `,"before":null`...)
+		}
+	case isUnreadable(next):
 		b = append(b, `,"before_unreadable":true`...)
 	default:
-		b = e.appendColumns(b, `,"before":`, next)
+		if !isDisputed {
+			b = e.appendColumns(b, `,"before":`, next)
+		}
 		b = tidb.AppendJSONHex(append(b, `,"before_value":`...), next.Value)
+	}
+	if isUnreadable(v) || hasPrevious && isUnreadable(next) {
+		e.marked.Unreadable++
+	}
+	if isDisputed {
+		b = append(b, `,"disputed":true`...)
+		e.marked.Disputed++
 	}
 	if handle != nil {
 		b = append(append(append(b, `,"handle":"`...), handle...), '"')
@@ -118,6 +138,8 @@ func (e *lineEncoder) appendLine(b []byte, v, next *cluster.Row) []byte {
 	}
 	return append(b, lineEnd...)
 }
+
+func isUnreadable(v *cluster.Row) bool { return v.Err != nil && v.Err != newer.ErrDisputed }
 
 // findTable sets the fields of e that describe the key and the table of a version.
 func (e *lineEncoder) findTable(v *cluster.Row) {

@@ -13,8 +13,8 @@ import (
 )
 
 // This file saves List.Each from reading the same versions on all replicas. Each store first makes
-// a checksum of its versions in each range. If the checksums of a range are equal, a vote on its
-// versions would be unanimous, so only the best replica sends them.
+// a checksum of its versions in each range. If the checksums of a range are equal, only the best
+// replica sends its versions.
 
 // Agreement has the ranges in which all replicas have the same versions after a time. It stays
 // valid if the same stores are opened again, as long as nobody changes them.
@@ -63,9 +63,13 @@ func (n List) FindAgreement(ctx context.Context, o Options) (*Agreement, error) 
 
 // FindDisputed returns the parts of some spans in which the replicas may differ in the versions
 // after the time, or in those that these have replaced. It reads no older SSTs to find that out.
-func (n List) FindDisputed(ctx context.Context,
-	spans []cluster.Span) (out []cluster.Span, _ error) {
+func (n List) FindDisputed(ctx context.Context, spans []cluster.Span) ([]cluster.Span, error) {
 	a, err := n.FindAgreement(ctx, Options{Rows: true, Previous: true})
+	return n.Outside(a, spans...), err
+}
+
+// Outside returns the parts of some spans that have several replicas, and no agreement.
+func (n List) Outside(a *Agreement, spans ...cluster.Span) (out []cluster.Span) {
 	for _, s := range spans {
 		for _, r := range keyrange.Overlapping(n.Ranges(), s) {
 			if len(r.Holders) > 1 && !a.covers(r) {
@@ -73,7 +77,7 @@ func (n List) FindDisputed(ctx context.Context,
 			}
 		}
 	}
-	return out, err
+	return out
 }
 
 // mayAgree tells whether one replica of a range can stand for others. A replica with gaps cannot,

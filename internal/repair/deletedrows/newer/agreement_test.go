@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -62,7 +63,8 @@ var threeRows = slices.Concat(version("a", -2, "old"), version("a", 2, "new"),
 // threeRowsListed are their versions after afterFixtures, each with the previous one.
 const threeRowsListed = "a=new a=old x=newest x=long new x=long old y=inserted"
 
-// Each fault strikes each of three replicas. The versions must be those of the intact ones.
+// Each fault strikes each of three replicas. The versions must be those of the intact ones, if
+// a vote has found the wrong records.
 func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 	undecodable := []report.Record{{CF: scan.CFWrite, Key: threeRows[0].Key, Value: []byte("?")}}
 	for name, c := range map[string]struct {
@@ -86,6 +88,7 @@ func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 				t.Parallel()
 				fs := memfs.New(fixtures.Mem(t, "tidb-mistakes"))
 				var stores []rpc.Client
+				var faultyID uint64
 				for i := range 3 {
 					dir := fmt.Sprint("/store", i)
 					must(t, many.Put(fs, dir, threeRows...))
@@ -96,10 +99,17 @@ func TestOneReplicaStandsOnlyForEqualOnes(t *testing.T) {
 						lost := report.Record{CF: c.lost[0].CF, Key: c.lost[0].Key}
 						must(t, many.Delete(fs, dir, lost))
 					}
-					_, attached := attachStore(t, fs, dir)
+					s, attached := attachStore(t, fs, dir)
+					if i == faulty {
+						faultyID = s.Ident.StoreID
+					}
 					stores = append(stores, attached...)
 				}
-				got := listNewer(t, stores, Options{Rows: true, Previous: c.comparesPrevious})
+				o := Options{Rows: true, Previous: c.comparesPrevious}
+				if c.wrong != nil {
+					o.Vote.Outvoted = map[uint64][]keyrange.Span{faultyID: {{}}}
+				}
+				got := listNewer(t, stores, o)
 				if got != threeRowsListed {
 					t.Errorf("got %s", got)
 				}
@@ -145,7 +155,7 @@ func listNewer(t *testing.T, stores []rpc.Client, compared Options) string {
 	must(t, err)
 	list, err := Than(t.Context(), c, afterFixtures)
 	must(t, err)
-	o := Options{Rows: true, Previous: true}
+	o := Options{Rows: true, Previous: true, Vote: compared.Vote}
 	o.Agreement, err = list.FindAgreement(t.Context(), compared)
 	must(t, err)
 	var listed []string

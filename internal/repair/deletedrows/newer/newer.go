@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
-	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -58,6 +58,11 @@ type Options struct {
 	// Agreement is a result of FindAgreement for the same stores and time. If it is nil, all
 	// replicas send their versions.
 	Agreement *Agreement
+	// Vote decides between replicas that differ. DisputesLone is for versions that no vote has
+	// seen, and that GC cannot have deleted. It disputes a version that only one replica has,
+	// although another has applied the same entries.
+	Vote         plan.RowsVote
+	DisputesLone bool
 }
 
 // Version is a Put or a Delete that a rewind deletes.
@@ -79,14 +84,14 @@ type Version struct {
 // errEnough ends a merge early.
 var errEnough = errors.New("no more versions are needed")
 
-// Each calls fn once for each version: by key, the newest first. If replicas have different values
-// for it, most of them decide, and then the best one.
+// Each calls fn once for each version: by key, the newest first. join.go says what it gets if the
+// replicas differ.
 func (n List) Each(ctx context.Context, o Options, fn func(*Version) error) error {
 	// A replica that stands for others can still meet damage, in a record that the checksums do not
-	// cover. Another replica may have that record, so all of them vote from there on.
+	// cover. Another replica may have that record, so all of them send from there on.
 	var damaged *cluster.Row
-	err := n.merge(ctx, o, scan.SpanOf(nil, nil), func(v *Version, isVoted bool) error {
-		if v.Err != nil && !isVoted {
+	err := n.merge(ctx, o, scan.SpanOf(nil, nil), func(v *Version, isJoined bool) error {
+		if v.Err != nil && !isJoined {
 			damaged = &cluster.Row{Key: bytes.Clone(v.Key), CommitTS: max(v.CommitTS, n.t)}
 			return errEnough
 		}
@@ -123,9 +128,9 @@ func (n List) chooseSenders(keys cluster.Span, a *Agreement) map[*cluster.Member
 // buffersAhead is how many buffers all stores together may send before merge reads them.
 const buffersAhead = 32
 
-// merge calls fn for the versions of some keys. isVoted is false if one replica has stood for all.
+// merge calls fn for the versions of some keys. isJoined is false if one replica has stood for all.
 func (n List) merge(ctx context.Context, o Options, keys cluster.Span,
-	fn func(v *Version, isVoted bool) error) error {
+	fn func(v *Version, isJoined bool) error) error {
 	var advancing []*newerStream
 	spans := n.chooseSenders(keys, o.Agreement)
 	for _, m := range n.Members {
@@ -174,10 +179,11 @@ func (n List) merge(ctx context.Context, o Options, keys cluster.Span,
 		standsForAll := isAgreed && advancing[0].on == current.Holders[0].On
 		if standsForAll {
 			v.Replicas, v.OnBest = int64(len(current.Holders)), true
-		} else if v = joinReplicas(current.Holders, advancing); v == nil ||
+		} else if v = o.join(rowKey[1:], current.Holders, advancing); v == nil ||
 			v.CommitTS == 0 && v.Err != nil && isSentByIntact(v.Key, current.Holders, all) {
 			continue
 		}
+		o.disputeUnsure(rowKey[1:], v)
 		if err := fn(v, !standsForAll); err != nil {
 			return err
 		}
@@ -192,50 +198,6 @@ func isSentByIntact(key []byte, replicas []cluster.StoreReplica, streams []*newe
 			slices.ContainsFunc(replicas,
 				func(p cluster.StoreReplica) bool { return p.On == s.on && p.Gaps == "" })
 	})
-}
-
-// joinReplicas makes one version of those at which some streams stand. replicas are those of its
-// key, the best one first. It returns nil if none of them has the version, or if it was never
-// committed.
-func joinReplicas(replicas []cluster.StoreReplica, streams []*newerStream) *Version {
-	const usualReplicas = 5                     // so that found needs no allocation
-	found := make([]*Version, 0, usualReplicas) // the best replica first
-	onBest := false
-	for rank, r := range replicas {
-		i := slices.IndexFunc(streams, func(s *newerStream) bool { return s.on == r.On })
-		if i < 0 {
-			continue
-		}
-		onBest = onBest || rank == 0
-		if v := &streams[i].head; onBest || !v.unapplied || !overwritesLog(replicas[0], r) {
-			found = append(found, v)
-		}
-	}
-	if len(found) == 0 {
-		return nil
-	}
-	countVotes := func(v *Version) (votes int) {
-		if v.Err != nil || v.StartTS > v.CommitTS { // such a record is certainly wrong
-			return 0
-		}
-		for _, o := range found {
-			votes += replicastate.Btoi(o.Err == nil && v.Deleted == o.Deleted &&
-				v.StartTS == o.StartTS &&
-				bytes.Equal(v.Value, o.Value))
-		}
-		return votes
-	}
-	v := slices.MaxFunc(found,
-		func(a, b *Version) int { return countVotes(a) - countVotes(b) })
-	v.Replicas, v.OnBest = int64(len(found)), onBest
-	return v
-}
-
-// overwritesLog tells whether the best replica p proves that an entry of another replica was
-// never committed, by lacking its writes. A deposed leader keeps such entries of an older term.
-func overwritesLog(p, o cluster.StoreReplica) bool {
-	return p.Gaps == "" && p.Stopped == "" &&
-		(p.Term > o.Term || p.Region.Epoch.Version > o.Region.Epoch.Version)
 }
 
 // newerStream has the versions of one store.

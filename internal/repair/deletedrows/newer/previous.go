@@ -28,6 +28,9 @@ type Previous struct {
 	T       mvcc.TS
 	// SafePoint is the highest one that GC may have used since the rewind; 0: no store has run.
 	SafePoint mvcc.TS
+	// MayDiffer is plan.RowsNote.ComparesPrevious. The version that one replica has sent is then no
+	// substitute for that of another.
+	MayDiffer bool
 	// Unproven counts the rows whose previous version the last call of Fill could not prove.
 	Unproven int64
 }
@@ -132,7 +135,8 @@ var errUnproven = errs.Corruptf("", 0, "the previous version may be gone")
 // version. If that cannot be proven, Row.Err is set.
 //
 // The newest previous version of all replicas counts. So a placeholder is looked up even if another
-// replica has sent a version: GC or a fault may have taken a newer one from that replica.
+// replica has sent a version: GC or a fault may have taken a newer one from that replica. The
+// same holds for provenAbsent, which can stand for a newer Delete.
 func (p *Previous) Fill(ctx context.Context, list func(add func(*cluster.Row) error) error,
 	add func(*cluster.Row) error) error {
 	p.Unproven = 0
@@ -153,13 +157,14 @@ func (p *Previous) Fill(ctx context.Context, list func(add func(*cluster.Row) er
 				return err
 			}
 		}
-		if !isPrevious || !bytes.Equal(v.Key, answered) {
+		isSecond := isPrevious && bytes.Equal(v.Key, answered)
+		if !isSecond {
 			filling.collect(v)
 		}
 		if isPrevious {
 			answered = append(answered[:0], v.Key...)
 		}
-		if isPlaceholder(v) {
+		if isPlaceholder(v) || isSecond && v.CommitTS == provenAbsent {
 			filling.askForLast(p.chooseStore(v.Key))
 		}
 		return nil
@@ -186,6 +191,9 @@ func (l *lookup) collect(v *cluster.Row) {
 // askForLast lets m look up the row of the last version.
 func (l *lookup) askForLast(m *cluster.Member) {
 	last := len(l.versions) - 1
+	if n := len(l.asked); n > 0 && l.asked[n-1].place == last {
+		return
+	}
 	l.asked = append(l.asked, askedVersion{last, m})
 	if m != nil {
 		if l.keys == nil {
@@ -224,13 +232,15 @@ func (p *Previous) finish(l *lookup, add func(*cluster.Row) error) error {
 	for i := range l.versions {
 		v := &l.versions[i]
 		if key := v.Key; len(asked) > 0 && asked[0].place == i {
+			found = cluster.Row{Deleted: true, CommitTS: placeholder}
 			if m := asked[0].on; m != nil {
 				if _, err := l.answers[m].ReadRow(&found); err != nil {
 					return err
 				}
-				if v.CommitTS <= found.CommitTS && found.CommitTS <= p.T {
-					*v = found
-				}
+			}
+			if v.CommitTS <= found.CommitTS && found.CommitTS <= p.T ||
+				p.MayDiffer && isPlaceholder(&found) {
+				*v = found
 			}
 			if isPlaceholder(v) {
 				*v = cluster.Row{Err: errUnproven}

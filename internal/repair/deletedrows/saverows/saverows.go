@@ -53,13 +53,16 @@ type Result struct {
 	BareStores []uint64 `json:"stores_with_bare_undo_files,omitempty"`
 	// UnprovenRows counts the rows whose previous version may be gone.
 	UnprovenRows int64 `json:"rows_without_before,omitempty"`
+	// UnreadableLines includes their lines. DisputedLines counts those with the field disputed.
+	UnreadableLines int64 `json:"unreadable_lines,omitempty"`
+	DisputedLines   int64 `json:"disputed_lines,omitempty"`
 	// RawEntries counts the deleted entries of RawKV, which the file cannot have.
 	RawEntries int64 `json:"raw_entries_not_saved,omitempty"`
 	// OtherRewinds are the ids of other rewinds whose rows are not saved yet.
 	OtherRewinds []string `json:"other_unsaved_rewinds,omitempty"`
 }
 
-// Err returns an error if the file may have less than one that the rewind had written itself.
+// Err returns an error if a line may be missing, incomplete or wrong.
 func (r *Result) Err() error {
 	e := &errs.Error{Class: errs.ErrCorrupt, Op: "save the deleted rows in", Path: r.File}
 	switch {
@@ -74,6 +77,14 @@ func (r *Result) Err() error {
 		e.Reason = fmt.Sprintf("before_unreadable marks %s whose previous version may be gone",
 			humanize.Plural(r.UnprovenRows, "row", "rows"))
 		e.Advice = hint.Words("if you have left out a store, or PD, pass its directory, too")
+	case r.UnreadableLines > 0:
+		e.Reason = "unreadable or before_unreadable marks " +
+			humanize.Plural(r.UnreadableLines, "line", "lines") + " with a destroyed value"
+		e.Advice = hint.Words("if you have left out a store, pass its directory, too")
+	case r.DisputedLines > 0:
+		e.Reason = "disputed marks " + humanize.Plural(r.DisputedLines, "line", "lines") +
+			" in which the replicas contradict each other"
+		e.Advice = hint.Words("to see the values of one replica, pass only its directory")
 	default:
 		return nil
 	}
@@ -225,7 +236,8 @@ func (s *saver) write(ctx context.Context) (err error) {
 		Memory: s.Memory, Previous: &newer.Previous{T: r.ToTS},
 		CountOptions: deletedrows.CountOptions{T: r.ToTS, InTurn: s.Threads == 1, FromUndo: true,
 			ListAll: true, SizeLimit: deletedrows.SampleBytes, ComparesValues: true,
-			ComparesPrevious: s.files[0].Note.ComparesPrevious}}
+			ComparesPrevious: s.files[0].Note.ComparesPrevious, Vote: s.files[0].Note.Vote}}
+	job.Previous.MayDiffer = job.ComparesPrevious
 	if len(r.MissingStores) > 0 {
 		job.Doubts = append(job.Doubts, deletedrows.OtherStores)
 	}
@@ -248,6 +260,7 @@ func (s *saver) write(ctx context.Context) (err error) {
 	r.File, err = file.Save()
 	s.written, r.RawEntries = file.Describe(r.File), s.files[0].RawEntries
 	r.Lines, r.Doubts, r.UnprovenRows = job.Count.Lines(), job.ListDoubts(), job.Previous.Unproven
+	r.UnreadableLines, r.DisputedLines = job.Marked.Unreadable, job.Marked.Disputed
 	return err
 }
 
