@@ -2,12 +2,15 @@ package faults
 
 import (
 	"bytes"
+	"regexp"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 const wrongLaterFile findingKind = "the file from the undo files is wrong"
+
+var markedLine = regexp.MustCompile(`"(before_unreadable|unreadable|disputed)":true`)
 
 // saveLater types deleted-rows after a repair, and returns the file. It leaves no trace, so that
 // the rest of the outage is as without it. If the repair has written a file, the two must be equal.
@@ -23,8 +26,10 @@ func (p *person) saveLater(end screen) (file []byte) {
 	if name != nil {
 		immediate = store{p.t, p.mem, ""}.read(name[1])
 	}
-	// Status 2 is true if the repair itself could not read a previous version.
-	isIncomplete := s.status == 2 && bytes.Contains(immediate, []byte(`"before_unreadable"`))
+	// Status 2 is true if the repair itself has marked a line. Without its file, only GC or damage
+	// may have caused a mark.
+	isIncomplete := s.status == 2 && (markedLine.Match(immediate) ||
+		name == nil && s.says("with a destroyed value"))
 	if s.status != 0 && !p.excuses(laterFileFails, isIncomplete) {
 		if !p.excuses(laterFileFails, name == nil && !p.undamaged()) {
 			p.find(wrongLaterFile, "deleted-rows ends with %d: %.300s", s.status, s.lastError())
@@ -32,6 +37,12 @@ func (p *person) saveLater(end screen) (file []byte) {
 		return nil
 	}
 	file = store{p.t, mem, ""}.read("/later.jsonl")
+	if s.status == 0 && markedLine.Match(file) {
+		p.find(wrongLaterFile, "deleted-rows ends with 0, but has marked a line")
+	}
+	if p.undamaged() && bytes.Contains(file, []byte(`"disputed":true`)) {
+		p.find(falseAlarm, "without a fault, a line of the deleted rows is disputed")
+	}
 	if name == nil {
 		return file
 	}

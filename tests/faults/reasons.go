@@ -81,7 +81,7 @@ var (
 	sampledCommits = newExcuse("sampled-commits",
 		"with shrunk caps, the number of deleted commits is marked as an estimate")
 	laterFileFails = newExcuse("later-file-fails",
-		"deleted-rows fails after a repair that has met damage or an unreadable value")
+		"deleted-rows fails after a repair that has met damage, or has marked a line")
 )
 
 // For the readers.
