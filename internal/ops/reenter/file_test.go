@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
 // lineWith returns a line with more fields.
@@ -90,7 +91,7 @@ func FuzzFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, repeated, tail, head string, repeats uint16) {
 		count := min(int(repeats), 1<<19/(len(repeated)+1))
 		content := head + strings.Repeat(repeated, count) + tail
-		fs := fsys.NewMem(vfs.NewMem())
+		fs := memfs.New(vfs.NewMem())
 		check(t, fsys.WriteFileSync(fs, "/f", []byte(content), ""))
 		rows, err := scanFile(fs, "/f")
 		lines := 0
