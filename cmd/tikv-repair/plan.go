@@ -162,7 +162,7 @@ func parseIDPair(text, sign string) (region, store uint64, err error) {
 // onlyNone is --deleted-rows of plan and apply, which write no deleted-rows file.
 type onlyNone string
 
-const onlyNoneHelp = "`none`: the rows that a rewind deletes need no file"
+const onlyNoneHelp = "declare that the deleted rows need no file: `none`"
 
 func (v *onlyNone) String() string { return string(*v) }
 func (v *onlyNone) Type() string   { return "string" }

@@ -147,7 +147,9 @@ func TestDiscardAfterUndoOfACopy(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	file := s.runPriced(reset).DeletedRows.File
 	s.check(errorOf(vfs.Clone(s.mem, s.mem, s.dirs[0], "/copy")))
-	s.run(0, "undo --yes", "/copy")
+	if out, _ := s.run(0, "undo --yes", "/copy"); strings.Contains(out, file+" are restored") {
+		t.Error(out)
+	}
 	if _, said := s.run(0, "discard --yes", s.dirs...); !strings.Contains(said, file) {
 		t.Error(said)
 	}
@@ -213,6 +215,7 @@ func TestEncryptedFleetSavesItsRows(t *testing.T) {
 	direct := s.clone(t)
 	direct.run(0, reset+" --yes --deleted-rows /all.jsonl"+key, s.dirs...)
 	s.run(0, strings.Replace(reset, "reset", "recover", 1)+" --dry-run -o /plan.json"+key, s.dirs...)
+	defer limits.Shrink(1)() // the rewind is large
 	s.applyOnEachHost(key)
 	control := s.gatherUndoFiles()
 	control.replaceFile("/master.key", s.file("/master.key"))

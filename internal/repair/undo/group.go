@@ -148,6 +148,9 @@ func UndoAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, erro
 	}
 	for _, d := range g.dirs {
 		d.Backup.VoidedRows = voided
+		if d.IsCopy { // the files are about the original, which is still without the rows
+			d.Backup.RowsFiles = nil
+		}
 	}
 	return g.results(), nil
 }
