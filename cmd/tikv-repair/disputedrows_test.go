@@ -122,6 +122,9 @@ func TestUndecidedLinesAreDisputed(t *testing.T) {
 				s.putRecords(dir, c.record)
 			}
 			s.run(0, rewindMistakes+" --deleted-rows "+c.file, s.dirs...)
+			if c.file != "none" {
+				s.demandUnsaved(c.file+" is incomplete", s.dirs...)
+			}
 			r := s.saveLater(2, s.dirs...)
 			marked := linesWith(s.file(r.File), `"disputed":true`)
 			if len(marked) != 1 || !strings.Contains(marked[0], v.Key) ||

@@ -128,8 +128,8 @@ func TestFileWithoutChecksum(t *testing.T) {
 	repair := saved.runPriced(reset)
 	content := saved.file(repair.DeletedRows.File)
 	saved.check(saved.mem.Remove(repair.DeletedRows.File))
-	saved.replaceFile(path.Join(saved.dirs[0], "tikv-repair", repair.Plan.PlanID, "rows-saved.json"),
-		[]byte(`{"files":["/old.jsonl"]}`))
+	note := path.Join(saved.dirs[0], "tikv-repair", repair.Plan.PlanID, "rows-saved.json")
+	saved.replaceFile(note, []byte(`{"files":["/old.jsonl"]}`))
 	_, rest, _ := bytes.Cut(content, []byte("\n"))
 	doubted := regexp.MustCompile(`("lines":\d+).*`).
 		ReplaceAll(content, []byte(`$1,"doubts":["other-stores"]}}`))
@@ -214,7 +214,7 @@ func TestEncryptedFleetSavesItsRows(t *testing.T) {
 	s, reset := smallRewind(t, "single-encrypted")
 	direct := s.clone(t)
 	direct.run(0, reset+" --yes --deleted-rows /all.jsonl"+key, s.dirs...)
-	s.run(0, strings.Replace(reset, "reset", "recover", 1)+" --dry-run -o /plan.json"+key, s.dirs...)
+	s.run(0, strings.Replace(reset, "reset", "recover", 1)+" -n -o /plan.json"+key, s.dirs...)
 	defer limits.Shrink(1)() // the rewind is large
 	s.applyOnEachHost(key)
 	control := s.gatherUndoFiles()
@@ -287,7 +287,8 @@ func TestIncompleteFileBlocksNoOtherRewind(t *testing.T) {
 	}
 	s.check(s.mem.RemoveAll(path.Join(s.dirs[0], "tikv-repair", ids[1], "deleted-rows")))
 	got := []string{s.saveLater(2, s.dirs...).RepairID, s.saveLater(0, s.dirs...).RepairID}
-	if slices.Reverse(ids); !slices.Equal(got, ids) {
+	slices.Reverse(ids)
+	if !slices.Equal(got, ids) {
 		t.Errorf("%v, want %v", got, ids)
 	}
 	out, _ := s.run(0, "status --json", s.dirs...)

@@ -68,7 +68,7 @@ type RowsFile struct {
 	Size int64  `json:"size,omitempty"`
 	// Sum is the XXH3-128 of the content, in hex. Older releases have noted only the path.
 	Sum string `json:"xxh128,omitempty"`
-	// IsIncomplete: the command that wrote the file has exited with status 2.
+	// IsIncomplete: a line may be missing, or is marked as unreadable or disputed.
 	IsIncomplete bool `json:"incomplete,omitempty"`
 }
 

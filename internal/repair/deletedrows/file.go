@@ -98,6 +98,7 @@ type File struct {
 	Size     int64
 	Reserved map[string]int64
 
+	marked  *Marked       // as Write has counted them
 	written plan.RowsFile // has no Sum until the content has been written once, and no Path
 }
 
@@ -210,7 +211,8 @@ func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
 
 // Describe returns the description of the file that Save has written to path.
 func (f *File) Describe(path string) plan.RowsFile {
-	return plan.RowsFile{Path: path, Size: f.written.Size, Sum: f.written.Sum}
+	return plan.RowsFile{Path: path, Size: f.written.Size, Sum: f.written.Sum,
+		IsIncomplete: *f.marked != Marked{}}
 }
 
 // writeTo writes the content, and sets f.written.

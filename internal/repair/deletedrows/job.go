@@ -35,7 +35,7 @@ type Job struct {
 // NewFile returns the file of the job. It is not written yet.
 func (j *Job) NewFile(ctx context.Context, o Options) *File {
 	return &File{Options: o, T: j.T, Size: EstimateFile(j.Count, j.Count.Lines()).LeastBytes,
-		Write: func(w io.Writer) error { return j.write(ctx, o, w) }}
+		Write: func(w io.Writer) error { return j.write(ctx, o, w) }, marked: &j.Marked}
 }
 
 // ListDoubts returns the doubts of the last line. They are final when all other lines are written.

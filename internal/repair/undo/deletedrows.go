@@ -127,7 +127,8 @@ func (g *group) refuseUnsavedRows() error {
 
 // addOtherStores adds the stores that deleted-rows needs, although discard was not given them.
 func (g *group) addOtherStores(p *problem.RowsNotSaved) {
-	first := g.dirs[slices.IndexFunc(g.dirs, func(d *groupDir) bool { return d.Dir() == p.Dirs[0] })]
+	isFirst := func(d *groupDir) bool { return d.Dir() == p.Dirs[0] }
+	first := g.dirs[slices.IndexFunc(g.dirs, isFirst)]
 	p.OtherStores = slices.DeleteFunc(slices.Clone(first.Backup.OtherStores), func(id uint64) bool {
 		return slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Backup.StoreID == id })
 	})
