@@ -228,23 +228,28 @@ func (p *Pass) jump(user []byte) {
 	}
 	p.heap, p.err = p.heap[:0], nil
 	for _, src := range p.sources {
-		// The last jump has shown that the source has no record from the sought key up to its
-		// current one, or up to its end. If user lies in that range, the source is in place.
-		prev := &src.lastJump
-		forward := prev.valid && bytes.Compare(prev.sought, user) <= 0
-		inPlace := forward && (!prev.found || bytes.Compare(user, src.user) <= 0)
-		if inPlace {
-			p.add(src, prev.found, nil)
-			continue
-		}
-		if src.batch != nil && src.batch.Err() != nil {
-			_ = src.close(p) // at most an idle table fails to close; the new seek may succeed
-		}
-		src.begun = false // lets seek go back
-		ok, err := src.seek(user, p)
-		prev.sought, prev.found, prev.valid = append(prev.sought[:0], user...), ok, err == nil
-		p.add(src, ok, err)
+		p.jumpIn(src, user)
 	}
+}
+
+// jumpIn moves a source to its first record with a user key >= user, and adds it to the heap.
+func (p *Pass) jumpIn(src *passSource, user []byte) {
+	// The last jump has shown that the source has no record from the sought key up to its current
+	// one, or up to its end. If user lies in that range, the source is in place.
+	prev := &src.lastJump
+	forward := prev.valid && bytes.Compare(prev.sought, user) <= 0
+	inPlace := forward && (!prev.found || bytes.Compare(user, src.user) <= 0)
+	if inPlace {
+		p.add(src, prev.found, nil)
+		return
+	}
+	if src.batch != nil && src.batch.Err() != nil {
+		_ = src.close(p) // at most an idle table fails to close; the new seek may succeed
+	}
+	src.begun = forward // false lets seek go back
+	ok, err := src.seek(user, p)
+	prev.sought, prev.found, prev.valid = append(prev.sought[:0], user...), ok, err == nil
+	p.add(src, ok, err)
 }
 
 // jumpResult is the result of the last jump of a source. The source has no record between the

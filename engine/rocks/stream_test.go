@@ -149,6 +149,39 @@ func jumps(t *testing.T, cf *rocks.CF, lower, upper []byte, want []seenRecord, r
 	}
 }
 
+// lookups looks up stored keys, deleted ones included, mostly in ascending order.
+func lookups(t *testing.T, cf *rocks.CF, lower, upper []byte, want []seenRecord, rng *rand.Rand) {
+	t.Helper()
+	all, err := cf.NewPass(lower, upper)
+	p, openErr := cf.NewLookups(nil, lower, upper)
+	if err != nil || openErr != nil {
+		t.Fatal(err, openErr)
+	}
+	defer all.Close()
+	defer p.Close()
+	visible := map[string]seenRecord{}
+	for _, r := range want {
+		visible[r.user] = r
+	}
+	var keys []string
+	for ; all.Valid(); all.Next() {
+		if keys = append(keys, string(all.User())); rng.IntN(20) > 0 {
+			continue
+		}
+		key := keys[len(keys)-1]
+		if rng.IntN(20) == 0 {
+			key = keys[rng.IntN(len(keys))] + []string{"", "\x00"}[rng.IntN(2)]
+		}
+		var got seenRecord
+		if p.Lookup([]byte(key)) {
+			got = seenRecord{string(p.User()), string(p.Value()), p.Seq(), p.Kind()}
+		}
+		if got != visible[key] || p.Err() != nil {
+			t.Fatalf("%q has sequence %d, want %d: %v", key, got.seq, visible[key].seq, p.Err())
+		}
+	}
+}
+
 func TestStreamGivesWhatIsVisible(t *testing.T) {
 	const seed = 7
 	t.Logf("seed %d", seed)
@@ -181,6 +214,7 @@ func TestStreamGivesWhatIsVisible(t *testing.T) {
 					}
 					want := visibleOf(t, cf, lower, upper)
 					jumps(t, cf, lower, upper, want, rng)
+					lookups(t, cf, lower, upper, want, rng)
 					got, stretched := streamOf(t, cf, lower, upper, want, rng)
 					total += stretched
 					if len(got) != len(want) {

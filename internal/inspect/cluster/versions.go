@@ -64,8 +64,8 @@ func (l *Local) writeVersions(ctx context.Context, q VersionQuery, w io.Writer) 
 // damaged value sets Row.Err, and does not end the scan. track shows the progress, and may be nil.
 func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *scan.Track,
 	fn func(*Row) error) (err error) {
-	values := &versionValues{store: l.store, keys: s}
-	defer func() { err = cmp.Or(err, values.close()) }()
+	values := &LongValues{l.store.Values(s.End), l.store}
+	defer func() { err = cmp.Or(err, values.Close()) }()
 	var r Row
 	emitVersion := func(user []byte, w mvcc.Write, commit mvcc.TS) error {
 		if !q.has(w.StartTS, commit) {
@@ -74,7 +74,7 @@ func (l *Local) eachVersion(ctx context.Context, q VersionQuery, s Span, track *
 		r = Row{Key: user, CommitTS: commit, StartTS: w.StartTS,
 			Deleted: w.Type == mvcc.WriteDelete}
 		if !q.NoValues {
-			if err := values.fill(&r, w); err != nil {
+			if err := values.Fill(&r, w); err != nil {
 				return err
 			}
 		}

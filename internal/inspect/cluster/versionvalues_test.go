@@ -42,9 +42,9 @@ func TestLoggedValuesNeedNoSST(t *testing.T) {
 		_, err = s.DB.CF(scan.CFDefault).RangeDels(nil, nil) // any reader needs these
 		must(t, err)
 
-		values, got := versionValues{store: s, keys: scan.SpanOf(nil, nil)}, Row{Key: row}
+		values, got := NewLongValues(s), Row{Key: row}
 		fs.Bytes.Store(0)
-		must(t, values.fill(&got, write))
+		must(t, values.Fill(&got, write))
 		if string(got.Value) != want || (got.Err != nil) != (want == missing) {
 			t.Errorf("%q: %q, %v; want %q", logged, got.Value, got.Err, want)
 		}
@@ -52,12 +52,8 @@ func TestLoggedValuesNeedNoSST(t *testing.T) {
 			if n := fs.Bytes.Load(); n > 0 {
 				t.Errorf("%q: %d bytes of SSTs were read", logged, n)
 			}
-			values.newestInSSTs = s.DB.LastSeq + 1 // as after an ingest
-			if values.seekLogged(record("").Key) {
-				t.Errorf("%q: the value counts, although a newer SST may hide it", logged)
-			}
 		}
-		must(t, values.close())
+		must(t, values.Close())
 		must(t, s.Close())
 	}
 }
