@@ -13,8 +13,8 @@
 // For check: pure, sums and check, see checks. For the repair of a cluster, see incidents.
 // For recover --quick, see runner.quick. For costs that must grow like the work, see costCases. For
 // a lost site at a real size, see runner.site. For reset with its default flags, see
-// runner.release. For entire outages, from check to the start by resume, see runner.pasted. For
-// the cost of very many regions on a host, see runner.regions.
+// runner.release and runner.values. For entire outages, from check to the start by resume, see
+// runner.pasted. For the cost of very many regions on a host, see runner.regions.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
@@ -140,7 +140,7 @@ func bench() error {
 	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name, site.name}
 	var failed error
 	// quick comes last: it runs in this process, whose peak of memory all later children report.
-	for _, s := range append(slices.Clone(shapes), release, tables, cluster, tenfold,
+	for _, s := range append(slices.Clone(shapes), release, values, tables, cluster, tenfold,
 		grown, largeCluster, linked, large, costs, busy, site, regionsShape, pasted, quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
@@ -158,6 +158,8 @@ func bench() error {
 			run = b.dump
 		case release.name:
 			run = b.release
+		case values.name:
+			run = b.values
 		case cluster.name, largeCluster.name:
 			run = b.cluster
 		case quick.name:
@@ -250,6 +252,7 @@ type usage struct {
 // traffic counts system calls on files.
 type traffic struct {
 	read, written int64 // bytes
+	reads         int64 // calls
 }
 
 // median runs a side on fresh copies of a store, and leaves what the last one made of it.
@@ -328,7 +331,8 @@ func runExpecting(status int, name string, args ...string) (usage, error) {
 	if err != nil {
 		return u, err
 	}
-	u.traffic = traffic{now.read - earlier.read, now.written - earlier.written}
+	u.traffic = traffic{now.read - earlier.read, now.written - earlier.written,
+		now.reads - earlier.reads}
 	u.saved, err = treeBytes(dir)
 	return u, err
 }
@@ -348,7 +352,8 @@ func stolen() float64 {
 func transferred() (t traffic, err error) {
 	text, err := os.ReadFile("/proc/self/io")
 	if err == nil {
-		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d", &t.read, &t.written)
+		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d", &t.read, &t.written,
+			&t.reads)
 	}
 	return t, err
 }
@@ -381,8 +386,8 @@ func (b *runner) generate(s shape, scale float64) (dir string, rounds []string, 
 }
 
 // generateInChild returns the directory with the stores of site, pasted, busy, or a case of
-// costs or release. Another process writes them if they are not there: the peak of memory of this
-// one would count for all later children.
+// costs, release or values. Another process writes them if they are not there: the peak of memory
+// of this one would count for all later children.
 func (b *runner) generateInChild(name string, size int) (string, error) {
 	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%d", name, size))
 	if _, err := os.Stat(dir); err == nil {
@@ -417,6 +422,11 @@ func writeOutage(name string, size int, dir string) error {
 	}
 	for _, c := range []releaseCase{{size, false}, {size, true}} {
 		if name == c.name() {
+			return c.write(load, dir)
+		}
+	}
+	for _, c := range valuesCases {
+		if name == c.name {
 			return c.write(load, dir)
 		}
 	}

@@ -1,0 +1,149 @@
+package main
+
+import (
+	"bufio"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/tikv-repair/tikv-repair/mvcc"
+)
+
+// The shape "values" measures what reset pays to keep the deleted rows. Each case has one store
+// with empty write-ahead logs. Its old rows are compacted, and the updates are flushed.
+var values = shape{name: "values"}
+
+// The goals.
+const (
+	leastSpeedup = 2    // over tikv-ctl's way, if all rows were updated
+	mostWritten  = 0.25 // of the deleted values, if all rows were updated
+	mostReads    = 5    // system calls for each deleted row, if the updates are scattered
+)
+
+// updatedTable has rows of some bytes. Some of them have had one update each.
+type updatedTable struct{ rows, bytes, updates int }
+
+type valuesCase struct {
+	name, title string
+	tables      []updatedTable
+}
+
+var valuesCases = []valuesCase{
+	{"rows2k", "120,000 rows of 2 KB", []updatedTable{{120_000, 2000, 120_000}}},
+	{"rows64k", "3,000 rows of 64 KiB", []updatedTable{{3000, 64<<10 - 2, 3000}}},
+	// Most updates have blocks of old rows to themselves.
+	{"scattered", "2,000 scattered updates, half of 2 KB",
+		[]updatedTable{{600_000, 180, 1000}, {60_000, 2000, 1000}}},
+	// This rewind is large, so deleted-rows looks the previous rows up in the repaired store.
+	{"scattered-large", "the same, and 600 rows of 64 KiB",
+		[]updatedTable{{600_000, 180, 1000}, {60_000, 2000, 1000}, {600, 64<<10 - 2, 600}}},
+}
+
+// write writes the store below dir. load is the program peers/load.cc.
+func (c valuesCase) write(load, dir string) error {
+	l := layout{regions: len(c.tables), ownTables: true}
+	err := writeCompacted(load, filepath.Join(dir, "1"), func(db *bufio.Writer) {
+		sendAll(db, schemaOf(l.regions, `"pk_is_handle":true,`, []string{`{"Tp":8,"Flag":515}`,
+			`{"Tp":251,"Charset":"utf8mb4","Collate":"utf8mb4_bin"}`}))
+		sendAll(db, c.versions(l, false))
+	})
+	if err != nil {
+		return err
+	}
+	return storeAfterOutage{id: 1, regions: l.split(1), flushed: c.versions(l, true),
+		flushesAtEnd: true}.write(load, dir)
+}
+
+// versions yields the old rows, or the updates in a random order.
+func (c valuesCase) versions(l layout, areUpdates bool) iter.Seq[writes] {
+	return func(yield func(writes) bool) {
+		var seed [32]byte
+		copy(seed[:], fmt.Sprint(areUpdates))
+		source := rand.NewChaCha8(seed)
+		for n, t := range c.tables {
+			handles := rand.New(source).Perm(t.rows)[:t.updates]
+			for i := range t.rows {
+				handle, at := i, longAgo
+				if areUpdates && i == t.updates {
+					break
+				} else if areUpdates {
+					handle = handles[i]
+					at = ago(releaseRuns-releaseRuns/time.Duration(t.updates)*time.Duration(i)) +
+						mvcc.TS(2*n+2)
+				}
+				if !yield(commitRow(l.row(n, handle), at, textRow(source, t.bytes))) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// textRow returns a row in TiDB's format 2, with a text that compresses to a half.
+func textRow(random *rand.ChaCha8, bytes int) []byte {
+	text := make([]byte, bytes/2)
+	_, _ = random.Read(text) // it has no end
+	row := binary.LittleEndian.AppendUint16([]byte{0x80, 0, 1, 0, 0, 0, 2}, uint16(bytes))
+	return hex.AppendEncode(row, text)
+}
+
+const valuesHead = "| case | tikv-ctl's way, s | `reset`, s | times as fast | with `--quick` " +
+	"| written, of the deleted values | reads a row | those of `deleted-rows` |\n" +
+	"|---|---|---|---|---|---|---|---|\n"
+
+// values measures all cases, and fails if one misses a goal.
+func (b *runner) values(s shape, _ float64) (missed error) {
+	work := filepath.Join(b.dir, "work")
+	defer os.RemoveAll(work)
+	store := filepath.Join(work, "1")
+	for _, c := range valuesCases {
+		dir, err := b.generateInChild(c.name, 1)
+		if err != nil {
+			return err
+		}
+		if b.only == "generate" {
+			continue
+		}
+		side := func(program string, args ...string) func() (usage, error) {
+			return func() (usage, error) { return once(dir, work, program, args...) }
+		}
+		reset := []string{"reset", "--yes", "--progress=none", "--force=most-rows-lost", "--to-ts",
+			beforeRelease.String(), "--safe-point", safePoint.String(), store}
+		used, err := b.mediansOf(side(b.peer, "ctl", store, beforeRelease.String(), "compact=0"),
+			side(b.ours, append(reset, "--quick")...), side(b.ours, reset...))
+		if err != nil {
+			return err
+		}
+		saving, err := run(b.ours, "deleted-rows", "--progress=none", store)
+		if err != nil {
+			return err
+		}
+		var rows, bytes float64
+		for _, t := range c.tables {
+			rows, bytes = rows+float64(t.updates), bytes+float64(t.updates*t.bytes)
+		}
+		ctl, quick, ours := used[0], used[1], used[2]
+		speedup, written := ctl.wall/ours.wall, float64(ours.written)/bytes
+		reads, laterReads := float64(ours.reads)/rows, float64(saving.reads)/rows
+		b.table(s.name, valuesHead).add(
+			"| %s | %.2f (%.2f) | %.2f (%.2f) | %.1f | %.1f | %.3f | %.2f | %.2f |", c.title,
+			ctl.wall, ctl.cpu, ours.wall, ours.cpu, speedup, ctl.wall/quick.wall, written, reads,
+			laterReads)
+		check := func(holds bool, goal string) {
+			if !holds {
+				missed = errors.Join(missed, fmt.Errorf("%s: missed the goal for %s", c.name, goal))
+			}
+		}
+		isScattered := c.tables[0].updates < c.tables[0].rows
+		check(isScattered || speedup >= leastSpeedup, "the speed")
+		check(isScattered || written < mostWritten, "the written bytes")
+		check(max(reads, laterReads) <= mostReads, "the reads")
+	}
+	return missed
+}
