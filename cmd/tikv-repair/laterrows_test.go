@@ -136,6 +136,8 @@ func (s *site) deleteReplacedLogs() {
 func largeRewind(t *testing.T) *site {
 	defer limits.Shrink(1)()
 	s, reset := smallRewind(t, "single-levels")
+	s.addVersions(6, 10, 5, 0, 1, 300) // the rewind saves neither of these SSTs
+	s.addVersions(5, s.afterEnd(), 5, 0, 1, 300)
 	s.run(0, reset+" --yes --deleted-rows /now.jsonl", s.dirs...)
 	return s
 }
@@ -195,9 +197,9 @@ func TestLaterFileRefusesIncompleteUndoFiles(t *testing.T) {
 	}
 }
 
-// The undo files link no file that the store still uses, so they do not grow when TiKV compacts.
-func TestUndoFilesLinkOnlyReplacedFiles(t *testing.T) {
-	defer limits.Shrink(1)()
+// The undo files of a small rewind link no file that the store still uses, so they do not grow when
+// TiKV compacts.
+func TestSmallRewindLinksOnlyReplacedFiles(t *testing.T) {
 	s, reset := smallRewind(t, "single-titan")
 	var linked []string
 	s.inject = func(op errorfs.Op) error {

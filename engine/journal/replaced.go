@@ -26,7 +26,10 @@ func (t *Tx) keepReplaced() error {
 	}
 	var paths []string
 	for _, s := range t.J.Saved {
-		if ext := filepath.Ext(s.Path); ext == ".sst" || ext == ".log" {
+		// A rewind also saves SSTs that stay in use.
+		kind, number, _ := manifest.ParseFileName(filepath.Base(s.Path))
+		_, isReplaced := slices.BinarySearch(t.J.Replaced.Tables, number)
+		if kind == manifest.FileTable && isReplaced || filepath.Ext(s.Path) == ".log" {
 			paths = append(paths, t.abs(s.Path))
 		}
 	}

@@ -104,6 +104,15 @@ func Open(fs fsys.FS, dir string) (*Store, error) {
 	return s, nil
 }
 
+// OpenFiles opens a directory without a MANIFEST. sizes has its blob files, by their numbers.
+func OpenFiles(fs fsys.FS, dir string, sizes map[uint64]uint64) *Store {
+	m := &Manifest{Path: dir, Files: map[uint64]File{}}
+	for number, size := range sizes {
+		m.Files[number] = File{Number: number, Size: size}
+	}
+	return &Store{fs: fs, dir: dir, manifest: m, open: map[uint64]*handle{}}
+}
+
 // Gone returns the error for a live blob file that is missing.
 func (s *Store) Gone(number uint64) error {
 	return &errs.Error{Class: errs.ErrCorrupt, Op: "open", Path: s.Path(number),

@@ -12,7 +12,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -21,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -61,10 +61,11 @@ func (d *driver) priceOptions() deletedrows.CountOptions {
 	o := deletedrows.CountOptions{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
 	// A silent dry run writes no file, so an estimate is enough for a large rewind.
 	o.ListAll = wish.IsDemanded() && d.options.Silent == nil
-	if wish.File != deletedrows.None {
+	isWanted := wish.IsDemanded() || !d.hasManyLongValues()
+	if isWanted && wish.File != deletedrows.None {
 		o.SizeLimit = deletedrows.SampleBytes
 	}
-	o.ComparesValues = wish.MaySave(d.isEncrypted()) && d.options.Silent == nil
+	o.ComparesValues = isWanted && wish.MaySave(d.isEncrypted()) && d.options.Silent == nil
 	o.ComparesPrevious = d.plan.MayBeCollected() || d.replicasDiffer()
 	o.Vote = d.options.Plan.Examination.Before(o.T).VoteOnRows()
 	return o
@@ -97,6 +98,22 @@ func (d *driver) countAndVote(ctx context.Context, records deletedrows.Count,
 	}
 	// The first count may have taken a start_ts from a wrong replica.
 	return deletedrows.CountRewind(ctx, d.memberStores(), records, *o)
+}
+
+// reliesOnUndoFiles is false if the operator has named a file for the rows, or has given them up.
+func (d *driver) reliesOnUndoFiles() bool {
+	return !d.options.DeletedRows.IsDemanded() && !d.declinesRows()
+}
+
+// hasManyLongValues tells whether the long values of the changed rows are too many for a file at
+// once. A store stops to measure them at the limit, so one store is enough to exceed it.
+func (d *driver) hasManyLongValues() bool {
+	const replicas = 3
+	var most, sum int64
+	for _, m := range rewoundMembers(d.members) {
+		most, sum = max(most, m.Preview.LongBytes), sum+m.Preview.LongBytes
+	}
+	return max(most, sum/replicas) > rewrite.MaxSmallLongBytes
 }
 
 func (d *driver) replicasDiffer() bool { return len(d.options.Plan.Examination.Differences) > 0 }
@@ -141,6 +158,7 @@ func (d *driver) listSpaceNeeded() map[string]int64 {
 // chooseRowsFile decides whether the deleted rows are saved at once, and where.
 func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count,
 	o deletedrows.CountOptions) error {
+	count.HasManyLongValues = d.hasManyLongValues()
 	if unsaved := d.options.DeletedRows.FindObstacle(count, d.isEncrypted()); unsaved != nil {
 		d.result.DeletedRows = unsaved
 		return nil
@@ -210,15 +228,11 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 	if p.ToTS == 0 || slices.ContainsFunc(d.members, hasChanged) {
 		return nil
 	}
-	records := sumPreviews(d.members, (*agent.Preview).Records)
-	isSmall := records.Records(len(d.members)) <= int64(limits.Of(deletedrows.MaxListed))
-	// The undo files of a fleet are carried to another machine, so they must have all versions.
-	isSmall = isSmall || d.mode.onePart && !d.declinesRows()
 	options := deletedrows.CountOptions{InTurn: d.options.Threads == 1}
 	err := deletedrows.WithCluster(ctx, d.memberStores(), options, func(c *cluster.Cluster) error {
 		return rpc.Each(ctx, c.Members, d.storesAtOnce(),
 			func(ctx context.Context, _ int, m *cluster.Member) error {
-				r := keptrows.Request{Info: m.Info, IsSmall: isSmall, IsDeclined: d.declinesRows()}
+				r := keptrows.Request{Info: m.Info, IsDeclined: d.declinesRows()}
 				if !d.mode.onePart {
 					r.Best = newer.SpansWhereBest(c, m)
 				}

@@ -134,6 +134,7 @@ func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
 	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
 		beforeFence:  d.saveDeletedRows,
 		beforeCommit: d.keepDeletedRows,
+		keepsRows:    d.reliesOnUndoFiles,
 		atOnce:       d.storesAtOnce(),
 		isSilent:     o.Silent != nil,
 		Options:      agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}

@@ -108,7 +108,7 @@ func (s *Overview) checkSpace() {
 	written := map[uint64]int64{}
 	for _, r := range s.Stores {
 		if p := r.Preview; p != nil {
-			written[r.StoreID] = p.SpaceNeeded
+			written[r.StoreID] = p.SpaceNeeded + p.SpaceHeld
 		}
 	}
 	low, known := capacity.Check(s.Plan, s.Reports, written)

@@ -36,6 +36,8 @@ type Options struct {
 	beforeFence func(context.Context) error
 	// beforeCommit is called when all stores are fenced; may be nil.
 	beforeCommit func(context.Context) error
+	// keepsRows tells whether the undo files need room for the deleted rows; may be nil.
+	keepsRows func() bool
 	// isSilent ends the run after "refuse". Cluster sets it for a Silent dry run.
 	isSilent bool
 	atOnce   int // stores of a host that write side by side; 0: one
@@ -136,7 +138,7 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	// The operator may have taken hours, and a disk or a link may be gone.
 	if err := rpc.Each(ctx, members, rpc.InTurn, func(ctx context.Context, _ int,
 		m *Participant) error {
-		return agent.CheckSpace.Do(ctx, m, rpc.Empty{})
+		return agent.CheckSpace.Do(ctx, m, o.keepsRows != nil && o.keepsRows())
 	}); err != nil {
 		return "", err
 	}

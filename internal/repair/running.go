@@ -123,7 +123,7 @@ func (d *driver) findFullDisk(ctx context.Context) error {
 		if p := m.Preview; p.SpaceFree < 0 || p.SpaceNeeded <= p.SpaceFree {
 			continue
 		}
-		if err := agent.CheckSpace.Do(ctx, m, rpc.Empty{}); err != nil &&
+		if err := agent.CheckSpace.Do(ctx, m, d.reliesOnUndoFiles()); err != nil &&
 			!transport.Unreachable(err) {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -20,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
+	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
 // unsavedRewind is a finished reset that has written no deleted-rows file. Only its undo files have
@@ -71,6 +73,9 @@ func TestStoredUnsavedRewinds(t *testing.T) {
 				if !strings.Contains(fmt.Sprint(err), "rows-not-saved") {
 					t.Fatal("discard: ", err)
 				}
+				if r.isLarge {
+					demandAbsent(t, fs, "new0007")
+				}
 				saved := saveRows(t, fs)
 				must(t, saved.Err())
 				if got := digestDeleted(t, readFile(t, fs, saved.File)); got != want.Deleted {
@@ -80,6 +85,18 @@ func TestStoredUnsavedRewinds(t *testing.T) {
 				must(t, err)
 				fixtures.SameTree(t, "undone", filesOf(t, fs, "/data"), want.Files)
 			})
+		}
+	}
+}
+
+// demandAbsent fails unless the undo files know that a row did not exist at T.
+func demandAbsent(t *testing.T, fs fsys.FS, row string) {
+	kept, err := resets.OpenKept(fs, "/data")
+	must(t, err)
+	defer kept.Store.Close()
+	for key, want := range map[string]newer.Note{row: newer.Absent, row + "x": ""} {
+		if note, err := kept.Kept.NoteOf(mvcc.LockKey([]byte(key))); note != want || err != nil {
+			t.Errorf("%s has the note %q, want %q: %v", key, note, want, err)
 		}
 	}
 }

@@ -246,22 +246,26 @@ func (s *screen) addPlanSummary(sum *repair.Overview) {
 		rewriteClause(sum.Stores...), durationClause(sum.Takes), then)
 }
 
-// rewriteClause counts the SSTs and the bytes that a rewind writes; "" if it writes none.
-func rewriteClause(rs ...*agent.Result) string {
+// rewriteClause counts the SSTs and the bytes that a rewind writes, and the disk space that it
+// holds by links; "" if it does neither.
+func rewriteClause(rs ...*agent.Result) (clause string) {
 	var ssts int
-	var bytes int64
+	var bytes, held int64
 	for _, r := range rs {
 		if p := r.Preview; p != nil {
-			ssts, bytes = ssts+p.FilesToRewrite, bytes+p.SpaceNeeded
+			ssts, bytes, held = ssts+p.FilesToRewrite, bytes+p.SpaceNeeded, held+p.SpaceHeld
 		}
 	}
 	switch {
 	case ssts > 0:
-		return ", rewrite " + humanize.Count(ssts, "SST", "SSTs") + " (" + size(bytes) + ")"
+		clause = ", rewrite " + humanize.Count(ssts, "SST", "SSTs") + " (" + size(bytes) + ")"
 	case bytes > 0:
-		return ", write " + size(bytes)
+		clause = ", write " + size(bytes)
 	}
-	return ""
+	if held > 0 {
+		clause += ", hold " + size(held) + " more until discard"
+	}
+	return clause
 }
 
 // durationClause names an estimated time; "" if it is unknown.

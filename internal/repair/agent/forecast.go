@@ -5,7 +5,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
-	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/repair/verify"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -104,7 +103,7 @@ func regionWorkWithoutLogs(s *scan.Store) int64 { return regionWork(s) / 2 }
 // keptRowsWork returns the work of reading the previous rows, for the undo files. A large rewind
 // leaves them to the command deleted-rows.
 func (sc *storeChange) keptRowsWork() int64 {
-	if e := sc.Change.Effect; sc.storePlan.Rewind && e.VersionsRemoved <= deletedrows.MaxListed {
+	if e := sc.Change.Effect; sc.storePlan.Rewind && !e.IsLarge() {
 		return sc.Change.SSTs.BytesToLookUp(e)
 	}
 	return 0

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -18,10 +19,23 @@ func (a *agent) keepRows(ctx context.Context, r keptrows.Request) (rpc.Empty, er
 	from := keptrows.Source{Store: sc.Store, Rows: rows, Tx: sc.Tx, T: sc.plan.ToTS,
 		HasRoom: func(context.Context) (bool, error) { return true, nil }}
 	if c := sc.Change; c != nil {
-		from.HasRoom = c.HasRoom
-		if sc.storePlan.Rewind && sc.heal == nil {
-			from.Effect = c.Effect
-		}
+		from.HasRoom, from.Plan = c.HasRoom, sc.kept
 	}
 	return rpc.Empty{}, a.explainStop(keptrows.Write(ctx, from, r))
+}
+
+// planKeeping decides how the undo files keep the rows of the rewind. Commit makes the links, so a
+// run that continues a repair makes them, too.
+func (sc *storeChange) planKeeping() error {
+	plan := func(mustCopy bool) keptrows.Plan {
+		mustCopy = mustCopy || sc.heal != nil
+		return keptrows.NewPlan(sc.Store, sc.Change.Effect, sc.entryBytes, mustCopy)
+	}
+	sc.kept = plan(sc.copiesRows)
+	if sc.Tx != nil { // the first run may have had other flags
+		sc.kept.Links = plan(false).Links
+	}
+	links, err := fsys.Existing(sc.Store.FS, sc.kept.Links) // a blob file may be missing
+	sc.Change.Save = append(sc.Change.Save, links...)
+	return err
 }

@@ -69,6 +69,9 @@ type Preparation struct {
 	// OnePart means that this run has only this store, although the plan may have others. If the
 	// store has lost its identity or region records, it takes them from the plan.
 	OnePart bool
+	// CopiesRows keeps the deleted rows in one directory, however many they are. The operator of a
+	// fleet carries that directory to another machine.
+	CopiesRows bool
 }
 
 // Prepared describes the planned change of one store.
@@ -139,7 +142,8 @@ func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error
 func (a *agent) startChange(ctx context.Context, args Preparation) {
 	change := newStoreChange(a.opened, a.plan, a.job.Threads, a.job.Memory)
 	change.quick, change.alone, change.raftLost = a.job.Quick, a.job.Alone, a.job.RaftLost
-	change.noPrompt, change.pricesAlone = args.Unasked, args.OnePart
+	change.noPrompt, change.pricesAlone, change.copiesRows = args.Unasked, args.OnePart,
+		args.CopiesRows
 	change.Result.PDDirs, change.Result.RepairDirs = args.PDDirs, args.Dirs
 	a.change = change
 	a.writer.attachReaders(a.local, change)

@@ -39,7 +39,10 @@ type Preview struct {
 	FilesLive, FilesToRewrite int
 	SpaceNeeded               int64
 	SpaceFree                 int64 // -1: unknown
-	SecondsNeeded             float64
+	// SpaceHeld is the size of the files that stay in use, and that the undo files link. LongBytes
+	// is that of rewrite.Deleted, plus the unapplied entries.
+	SpaceHeld, LongBytes int64
+	SecondsNeeded        float64
 	// Unchanged: the store is already at T, and the rewind would write nothing.
 	Unchanged bool
 }
@@ -83,7 +86,8 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 	p := &Preview{Rewind: r, All: effect.Tally, Served: effect.Served,
 		Unreadable: effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
 		FilesToRewrite: est.FilesToRewrite,
-		SpaceNeeded:    est.Space + change.Raft.Bytes(), SpaceFree: -1}
+		SpaceNeeded:    est.Space + change.Raft.Bytes() + sc.kept.NewBytes, SpaceFree: -1,
+		SpaceHeld: sc.kept.HeldBytes, LongBytes: effect.LongBytes + sc.entryBytes}
 	// Forecast the remaining work, in sc.work, and convert it to a duration. est.Ahead counts the
 	// bytes of SSTs that were already written while reading.
 	sc.forecastFromPreview(o, est.Rewritten-est.Ahead)

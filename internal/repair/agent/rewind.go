@@ -57,6 +57,9 @@ func (sc *storeChange) planRewind(ctx context.Context, o *Options) error {
 		sc.Problems = append(sc.Problems, &problem.RawData{Store: sc.storePlan.StoreID,
 			APIVersion: sc.Store.Ident.APIVersion.String(), Keys: uint64(rawKeys)})
 	}
+	if err := sc.planKeeping(); err != nil {
+		return err
+	}
 	return sc.fillPreview(ctx, o, opts.T)
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -50,6 +51,11 @@ type Part struct {
 	// Verify returns why the published store is not as planned; "" if it is.
 	Verify func(ctx context.Context) (string, error)
 
+	// kept is the plan for the rows that a rewind deletes. It needs the size of the unapplied log
+	// entries, and Preparation.CopiesRows.
+	kept       keptrows.Plan
+	entryBytes int64
+	copiesRows bool
 	// erased tells the guard which rows planAction has already deleted from the view, by region.
 	erased map[uint64]losscheck.Erased
 	// work and workAfter are for the progress display. They estimate the work of the change, and
@@ -111,12 +117,17 @@ func (w *writer) measure(ctx context.Context, _ rpc.Empty) (*Result, error) {
 	return w.part.Result, nil
 }
 
-// CheckSpace fails if a file system has too little room for the change.
+// CheckSpace fails if a file system has too little room for the change. If its argument is true,
+// there must also be room for what KeepRows writes.
 var CheckSpace = rpc.New("store/check-space", (*writer).checkSpace)
 
-func (w *writer) checkSpace(ctx context.Context, _ rpc.Empty) (_ rpc.Empty, err error) {
+func (w *writer) checkSpace(ctx context.Context, keepsRows bool) (_ rpc.Empty, err error) {
 	if w.part.Change != nil {
-		err = w.part.Change.CheckSpace(ctx)
+		var kept int64
+		if keepsRows && w.part.Tx == nil { // an earlier run may have written them
+			kept = w.part.kept.NewBytes
+		}
+		err = w.part.Change.CheckSpace(ctx, kept)
 	} else if w.part.Tx == nil {
 		err = commit.CheckIdleSpace(w.part.Store)
 	}

@@ -54,15 +54,15 @@ func (c *Change) Write(ctx context.Context, sink rewrite.Sink) (*rewrite.Draft, 
 }
 
 // CheckSpace refuses if a file system has too little free space. It runs before anything is
-// written.
-func (c *Change) CheckSpace(ctx context.Context) error {
+// written. more are further bytes for the undo files.
+func (c *Change) CheckSpace(ctx context.Context, more int64) error {
 	est, err := c.SSTs.Estimate(ctx, c.Effect)
 	if err != nil {
 		return err
 	}
 	l := c.Store.Layout
 	// need has the bytes by directory. Of the new SSTs (Space), a part is already written (Ahead).
-	need := map[string]int64{l.KVDir: est.Space - est.Ahead, l.Dir: journal.MinSpace}
+	need := map[string]int64{l.KVDir: est.Space - est.Ahead, l.Dir: journal.MinSpace + more}
 	// Missing SSTs and blob files that were found elsewhere need room at their proper paths.
 	for _, f := range c.Store.Found.Files {
 		if f.Kept() {
@@ -82,7 +82,7 @@ var errTooFull = errors.New("the disk is too full; nothing was written")
 
 // HasRoom is CheckSpace for a change that has begun. An error means that it cannot tell.
 func (c *Change) HasRoom(ctx context.Context) (bool, error) {
-	err := c.CheckSpace(ctx)
+	err := c.CheckSpace(ctx, 0)
 	if errors.Is(err, errTooFull) {
 		return false, nil
 	}
@@ -268,8 +268,8 @@ func (c *Change) stageTitan(tx *journal.Tx) error {
 		return err
 	}
 	save, err := fsys.Existing(fs, []string{current, old.Path})
-	for _, p := range save {
-		err = cmp.Or(err, tx.Save(p))
+	for i := 0; i < len(save) && err == nil; i++ {
+		err = tx.Save(save[i])
 	}
 	return err
 }

@@ -29,7 +29,7 @@ import (
 // MaxListed is the number of write records after T up to which the versions are listed one by one.
 // Unless the operator names a file, a larger rewind does not read its SSTs a second time: its price
 // is an estimate, and its rows are saved later.
-const MaxListed = 100_000
+const MaxListed = rewrite.MaxSmallRecords
 
 // An estimate ignores the locks if there is at most one for every fewLocks records.
 const fewLocks = 50
@@ -48,6 +48,8 @@ type Count struct {
 	RowBytes int64
 	// PreviousBytes does the same for the values that these versions have replaced.
 	PreviousBytes int64 `json:"-"`
+	// HasManyLongValues: they exceed rewrite.MaxSmallLongBytes. CountRewind does not set it.
+	HasManyLongValues bool `json:"-"`
 	// Agreement has the ranges whose versions only one replica needs to send; may be nil.
 	Agreement *newer.Agreement `json:"-"`
 	// Differing are the other ranges with several replicas; nil unless the values were compared.

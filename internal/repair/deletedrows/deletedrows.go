@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 )
 
 // None is the value of --deleted-rows that asks for no file.
@@ -91,7 +92,7 @@ func (o Options) FindObstacle(c *Count, isEncrypted bool) *Receipt {
 		return &Receipt{NotSaved: Damaged, Error: c.Damage.Error()}
 	case isEncrypted: // the file is not
 		return &Receipt{NotSaved: Encrypted}
-	case c.Txns == nil:
+	case c.Txns == nil || c.HasManyLongValues:
 		return &Receipt{NotSaved: TooLarge}
 	}
 	return nil
@@ -127,7 +128,8 @@ func (r *Receipt) Why() string {
 	case Encrypted:
 		return "the stores are encrypted, and the file would not be"
 	case TooLarge:
-		return "the rewind deletes more than " + humanize.Number(MaxListed) + " records"
+		return "the rewind deletes more than " + humanize.Number(MaxListed) +
+			" records, or changes more than " + humanize.Bytes(rewrite.MaxSmallLongBytes)
 	case Continued:
 		return "the first run of this repair wrote no file"
 	}

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -12,6 +13,12 @@ import (
 type Effect struct {
 	Tally        // of all keys of the store
 	Served Tally // of the keys in Options.Served
+
+	Deleted
+	// ExistedAt tells whether a reader at t finds a row, so that counting the loss need not read
+	// the old SSTs again. row is its database key without a timestamp, and must have a write record
+	// that the rewind deletes. It knows nothing at another time than T, or with too many new rows.
+	ExistedAt func(t mvcc.TS, row []byte) (existed, isKnown bool)
 
 	DefaultRows     int64 // deleted default-CF rows, those of locks included
 	GCFencesCleared int64
@@ -33,14 +40,13 @@ type Effect struct {
 	logChanged bool
 	// bytesRead counts the bytes of SSTs that Read has read.
 	bytesRead int64
-	// absent answers ExistedAt.
-	absent *absentRows
 }
 
 // NewEffect returns an effect that changes nothing.
 func NewEffect() *Effect {
 	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{},
-		absent: &absentRows{}}
+		Deleted:   Deleted{ValueSSTs: map[uint64]uint64{}, ValueBlobs: map[uint64]uint64{}},
+		ExistedAt: func(mvcc.TS, []byte) (bool, bool) { return false, false }}
 }
 
 func (e *Effect) merge(o *Effect) {
@@ -56,7 +62,7 @@ func (e *Effect) merge(o *Effect) {
 		e.changed[number] += n
 	}
 	maps.Copy(e.gcFenced, o.gcFenced)
-	e.absent.hashes = append(e.absent.hashes, o.absent.hashes...)
+	e.Deleted.merge(&o.Deleted)
 	e.logChanged = e.logChanged || o.logChanged
 }
 

@@ -157,12 +157,9 @@ func keysOf(f rocks.LevelFile) keyrange.Span {
 
 // BytesToLookUp estimates how much is read to find the previous versions of the changed rows once
 // more, with their values. e is the result of Read.
-func (w *Rewriter) BytesToLookUp(e *Effect) (n int64) {
-	if !w.options.Values { // Read has not looked at them
-		n = min(e.DefaultRows*lookupBytes, w.store.SSTBytes(scan.CFDefault))
-	}
+func (w *Rewriter) BytesToLookUp(e *Effect) int64 {
 	if w.store.RemembersLookups() {
-		return n
+		return 0
 	}
-	return n + min(e.RowsChanged*lookupBytes, e.bytesRead)
+	return min(e.RowsChanged*lookupBytes, e.bytesRead)
 }

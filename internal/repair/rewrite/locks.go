@@ -53,28 +53,42 @@ type LockLine struct {
 // DecideLocks decides every lock and adds the resulting records to the effect. If the transaction
 // of a lock committed at or before T, its value must exist.
 func (w *Rewriter) DecideLocks(e *Effect) ([]problem.Problem, error) {
+	const checksValues = true
+	return w.editLocks(e, checksValues, func(add lockFunc) ([]problem.Problem, error) {
+		return w.store.DecideLocks(w.options.T, add)
+	})
+}
+
+// DecideLocksBy is DecideLocks with verdicts from the evidence of all stores. It checks no values.
+func (w *Rewriter) DecideLocksBy(e *Effect, verdicts []txn.TxnVerdict) ([]problem.Problem, error) {
+	const checksValues = false
+	return w.editLocks(e, checksValues, func(add lockFunc) ([]problem.Problem, error) {
+		return w.store.DecideLocksBy(w.options.T, verdicts, add)
+	})
+}
+
+type lockFunc = func(txn.LockDecision) error
+
+// editLocks sets e.Locks to the result of the decisions that decide makes.
+func (w *Rewriter) editLocks(e *Effect, checksValues bool,
+	decide func(add lockFunc) ([]problem.Problem, error)) ([]problem.Problem, error) {
 	e.Locks = w.newLockEdit()
 	defer e.Locks.counts.addTo(e)
-	endOfData := []byte{mvcc.DataPrefix + 1}
-	values := w.newValueChecker(endOfData, &e.Unreadable)
-	ps, err := w.store.DecideLocks(w.options.T, func(d txn.LockDecision) error {
-		if d.Act == txn.Commit && d.Record().NeedsDefault() && w.options.Values {
-			if err := values.check(mvcc.LockKey(d.UserKey), d.Lock.StartTS); err != nil {
+	values := w.newValueChecker(scan.SpanOf(nil, nil).End, e)
+	ps, err := decide(func(d txn.LockDecision) error {
+		if d.Lock.NeedsDefault() {
+			row := mvcc.LockKey(d.UserKey)
+			err := values.noteDeleted(row, d.Lock.StartTS)
+			if err == nil && checksValues && d.Act == txn.Commit {
+				err = values.check(row, d.Lock.StartTS)
+			}
+			if err != nil {
 				return err
 			}
 		}
 		return e.Locks.add(d)
 	})
-	return ps, cmp.Or(err, values.close(), e.Locks.rowsAtT.Close())
-}
-
-// DecideLocksBy is DecideLocks with verdicts from the evidence of all stores. It looks up no
-// values.
-func (w *Rewriter) DecideLocksBy(e *Effect, verdicts []txn.TxnVerdict) ([]problem.Problem, error) {
-	e.Locks = w.newLockEdit()
-	defer e.Locks.counts.addTo(e)
-	ps, err := w.store.DecideLocksBy(w.options.T, verdicts, e.Locks.add)
-	return ps, cmp.Or(err, e.Locks.rowsAtT.Close())
+	return ps, cmp.Or(err, values.in.Close(), e.Locks.rowsAtT.Close())
 }
 
 // add turns the decision about one lock into new records. Decisions must come in key order. It

@@ -1,12 +1,12 @@
 package rewrite
 
 import (
-	"cmp"
 	"context"
 	"errors"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -30,10 +30,11 @@ func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 // such versions, and leave the gc_fence.
 func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	shards := w.shards()
-	w.absentCount.Store(0)
+	w.longBytes.Store(0)
+	w.absentRoom.Store(int64(limits.Of(int(w.memoryShare(32)))))
 	w.expectLogicalPassBytes()
 	if len(w.settled) > 0 { // the deleted-rows file and the undo files need the same old rows
-		w.store.RememberLookups(cmp.Or(w.options.Memory, memoryWithoutLimit) / 16)
+		w.store.RememberLookups(w.memoryShare(16))
 	}
 	// With Options.Ahead, SSTs that are sure to change are already written again during this pass.
 	w.ahead = w.newAhead(ctx)
@@ -71,7 +72,7 @@ func (w *Rewriter) expectLogicalPassBytes() {
 func (w *Rewriter) readShards(ctx context.Context, shards []shard) ([]*Effect, error) {
 	effects := make([]*Effect, len(shards))
 	families := []string{scan.CFWrite}
-	if w.options.Values || w.rawV2 {
+	if w.options.Values || w.rawV2 { // measuring it reads the index of each SST
 		families = append(families, scan.CFDefault)
 	}
 	g, ctx := fsys.NewGroup(ctx)
@@ -106,9 +107,7 @@ func (w *Rewriter) sumEffects(effects []*Effect) *Effect {
 	for _, effect := range effects {
 		total.merge(effect)
 	}
-	if w.absentCount.Load() <= w.mostAbsentRows() {
-		total.absent.at = w.options.T
-	}
+	w.answerExistedAt(total)
 	if len(w.settled) > 0 {
 		total.addSettled(w.settledRows)
 		// Served has separate numbers for the key ranges that the caller has named in its options.

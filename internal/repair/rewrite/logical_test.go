@@ -284,6 +284,8 @@ func (o *oddStore) table(t *testing.T, s *scan.Store, cf string, number uint64, 
 // one go.
 func (w *Rewriter) plainly(ctx context.Context) (*Effect, error) {
 	p := w.newShardReader(ctx, 0)
+	p.values = w.newValueChecker(nil, p.effect)
+	defer p.values.in.Close()
 	var err error
 	if p.records, err = w.store.DB.CF(scan.CFWrite).NewPass([]byte{'z'},
 		[]byte{'z' + 1}); err != nil {

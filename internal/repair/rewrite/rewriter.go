@@ -96,8 +96,9 @@ type Rewriter struct {
 
 	spill         rocks.Spill
 	finishedBytes atomic.Int64 // bytes of new records in memory, of finished shards
-	// absentCount counts the calls of noteAbsent, in all shards.
-	absentCount atomic.Int64
+	// longBytes is Deleted.LongBytes so far, of all shards. absentRoom is the memory that is left
+	// for Effect.ExistedAt.
+	longBytes, absentRoom atomic.Int64
 }
 
 // KeepAll returns a Rewriter that keeps all records of the SSTs. It only adds new ones.

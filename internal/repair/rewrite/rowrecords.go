@@ -182,16 +182,16 @@ func (r *shardReader) handleRemovedRecord(key, value []byte) error {
 		r.removedData = true
 	}
 	if write.NeedsDefault() {
-		r.deleteLongValue(write.StartTS)
+		return r.deleteLongValue(write.StartTS)
 	}
 	return nil
 }
 
 // deleteLongValue queues the deletion of a value of the current row from the default column family.
-func (r *shardReader) deleteLongValue(startTS mvcc.TS) {
+func (r *shardReader) deleteLongValue(startTS mvcc.TS) error {
 	r.effect.DefaultRows++
-	r.defaultKey = mvcc.AppendTS(append(r.defaultKey[:0], r.row...), startTS)
-	r.defaults.Add(ikey.Key{User: r.defaultKey, Kind: ikey.KindDelete}, nil)
+	r.defaults.Add(ikey.Key{User: r.values.keyOf(r.row, startTS), Kind: ikey.KindDelete}, nil)
+	return r.values.noteDeleted(r.row, startTS)
 }
 
 // clearGCFence arranges that the current record loses its gc_fence above T.
@@ -242,11 +242,13 @@ func (r *shardReader) countRow(row []byte, now, atT *mvcc.Reading, changed bool)
 	}
 	t.RowsAtT++
 	t.IndexAtT += countIfIndex(row)
-	if atT.Start == 0 || r.values == nil {
+	if atT.Start == 0 || !changed && r.skipsSSTs() {
 		return nil
 	}
-	if !changed && r.skipsSSTs() {
-		return nil
+	if changed && r.removedData {
+		if err := r.values.noteReplaced(row, atT.Start); err != nil {
+			return err
+		}
 	}
 	return r.values.check(row, atT.Start)
 }

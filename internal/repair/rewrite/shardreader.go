@@ -19,15 +19,14 @@ type shardReader struct {
 	ctx      context.Context
 	// records yields the write records of the shard, hidden ones included. run opens it.
 	records *rocks.Pass
-	// values checks that long values are readable; nil without Options.Values.
-	values *valueChecker
+	values  *valueChecker
 
 	// tallies counts rows and deleted versions. finish adds the numbers to effect.
 	tallies tallies
 	names   tableNames
 	// New records: writes collects write records without their gc_fence, and defaults the deletions
-	// of values.
-	writes, defaults *rocks.Spool
+	// of values. absent is the share of the shard in Deleted.absent.
+	writes, defaults, absent *rocks.Spool
 
 	// The current row.
 	row         []byte         // its key prefix
@@ -39,7 +38,6 @@ type shardReader struct {
 	rowCounter *counter
 	rowTable   *TableLoss
 	lastKey    []byte // user key in the last call of trackVisibility
-	defaultKey []byte // buffer for the key of a long value
 
 	// Progress.
 	rows              int // handled so far
@@ -51,7 +49,9 @@ func (w *Rewriter) newShardReader(ctx context.Context, shard int) *shardReader {
 	r := &shardReader{rewriter: w, effect: NewEffect(), ctx: ctx,
 		tallies:  tallies{spans: w.options.Served},
 		writes:   rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("write-%06d", shard)),
-		defaults: rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", shard))}
+		defaults: rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", shard)),
+		absent:   rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("absent-%06d", shard))}
+	r.effect.absent = rocks.Spools{r.absent}
 	r.effect.writeRecords, r.effect.defaultRecords = rocks.Spools{r.writes},
 		rocks.Spools{r.defaults}
 	return r
@@ -90,9 +90,7 @@ func (r *shardReader) open(lower, upper []byte) (err error) {
 	if r.records, err = cf.NewPassWithout(w.settled, lower, upper, follower); err != nil {
 		return err
 	}
-	if w.options.Values {
-		r.values = w.newValueChecker(upper, &r.effect.Unreadable)
-	}
+	r.values = w.newValueChecker(upper, r.effect)
 	return nil
 }
 
@@ -119,7 +117,7 @@ func (r *shardReader) finish(readErr error) error {
 		// An SST that the follower is writing may reach beyond the shard. Give it the rest.
 		r.records.FollowRest()
 	}
-	err := cmp.Or(readErr, r.records.Close(), r.values.close())
+	err := cmp.Or(readErr, r.records.Close(), r.values.in.Close())
 	r.tallies.addTo(r.effect)
 	r.effect.bytesRead = r.reportedBytes
 	r.effect.changed, r.effect.logChanged = r.records.Touched(), r.records.LogTouched()
@@ -154,13 +152,17 @@ func (r *shardReader) limitMemoryWhenFinished() error {
 // canSpill tells whether there is a directory for temporary files.
 func (w *Rewriter) canSpill() bool { return w.spill.Dir != "" }
 
-func (r *shardReader) memoryUsed() int64 { return r.writes.Used() + r.defaults.Used() }
+func (r *shardReader) memoryUsed() int64 {
+	return r.writes.Used() + r.defaults.Used() + r.absent.Used()
+}
 
 func (r *shardReader) spillRecords() error {
-	if err := r.writes.Flush(); err != nil {
-		return err
+	for _, s := range []*rocks.Spool{r.writes, r.defaults, r.absent} {
+		if err := s.Flush(); err != nil {
+			return err
+		}
 	}
-	return r.defaults.Flush()
+	return nil
 }
 
 // countProgress notes that the reader has moved on by n records. After every 4096, it updates the
@@ -178,7 +180,7 @@ func (r *shardReader) countProgress(n int) error {
 
 // reportBytes reports the bytes that the reader has read since the last call.
 func (r *shardReader) reportBytes() {
-	read := r.records.Read() + r.values.bytesRead()
+	read := r.records.Read() + r.values.in.Read()
 	r.rewriter.reportBytes(read - r.reportedBytes)
 	r.reportedBytes = read
 }

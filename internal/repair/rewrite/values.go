@@ -3,6 +3,7 @@ package rewrite
 import (
 	"bytes"
 	"errors"
+	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -14,23 +15,33 @@ import (
 // short value keeps its value in the default column family, where it may be damaged or missing. The
 // caller passes such Puts to check.
 //
-// bytesRead and close accept a nil receiver.
+// It also notes the long values of the changed rows (deleted.go), so that no block is read twice.
 type valueChecker struct {
 	store *scan.Store
 	in    *scan.Values
 	// unchecked are the rows that check must look up. An earlier pass over the store has verified
 	// all other rows, except for garbage.
 	unchecked []keyrange.Span
-	// key is the buffer for the key that check looks up. check adds the unreadable values to lost.
-	key     []byte
-	lost    *LostValues
-	regions *scan.RegionFinder // nil until a value is lost
+	key       []byte             // the buffer of keyOf
+	effect    *Effect            // gets the results
+	longBytes *atomic.Int64      // of the Rewriter
+	regions   *scan.RegionFinder // nil until a value is lost
 }
 
-// newValueChecker returns a checker for the database keys below upper, which adds to *lost.
-func (w *Rewriter) newValueChecker(upper []byte, lost *LostValues) *valueChecker {
-	return &valueChecker{store: w.store, in: w.store.Values(upper), lost: lost,
-		unchecked: keyrange.Outside(w.store.Unchecked(), w.options.Garbage)}
+// newValueChecker returns a checker for the database keys below upper, which adds to e.
+func (w *Rewriter) newValueChecker(upper []byte, e *Effect) *valueChecker {
+	v := &valueChecker{store: w.store, in: w.store.Values(upper), effect: e,
+		longBytes: &w.longBytes}
+	if w.options.Values {
+		v.unchecked = keyrange.Outside(w.store.Unchecked(), w.options.Garbage)
+	}
+	return v
+}
+
+// keyOf returns the database key of the value that a transaction has written to a row.
+func (v *valueChecker) keyOf(row []byte, startTS mvcc.TS) []byte {
+	v.key = mvcc.AppendTS(append(v.key[:0], row...), startTS)
+	return v.key
 }
 
 // LostValues are the rows whose value cannot be read, by the region that has them; region 0: none.
@@ -61,13 +72,12 @@ func (l *LostValues) merge(o LostValues) {
 
 // check reads the value that the transaction with startTS has written to a row. row is 'z' and the
 // encoded user key, and rows must come in key order. A damaged or missing value is no error: check
-// counts it in v.lost.
+// counts it in Effect.Unreadable.
 func (v *valueChecker) check(row []byte, startTS mvcc.TS) error {
 	if !keyrange.HasKey(v.unchecked, row[1:]) {
 		return nil
 	}
-	v.key = mvcc.AppendTS(append(v.key[:0], row...), startTS)
-	_, found, err := v.in.Get(v.key)
+	_, found, err := v.in.Get(v.keyOf(row, startTS))
 	if !found && err == nil {
 		err = &errs.Error{Class: errs.ErrCorrupt, Op: "read value", Path: v.store.Layout.KVDir,
 			CF: scan.CFDefault, Key: bytes.Clone(v.key), Reason: "it is missing"}
@@ -80,21 +90,6 @@ func (v *valueChecker) check(row []byte, startTS mvcc.TS) error {
 		v.regions = &f
 	}
 	lost := LostRows{Rows: 1, Key: bytes.Clone(v.key), Reason: err.Error()}
-	v.lost.merge(LostValues{v.regions.ID(v.key): lost})
+	v.effect.Unreadable.merge(LostValues{v.regions.ID(v.key): lost})
 	return nil
-}
-
-// bytesRead returns the number of stored bytes that have been read.
-func (v *valueChecker) bytesRead() int64 {
-	if v == nil {
-		return 0
-	}
-	return v.in.Read()
-}
-
-func (v *valueChecker) close() error {
-	if v == nil {
-		return nil
-	}
-	return v.in.Close()
 }

@@ -2,15 +2,16 @@
 // until discard.
 //
 // The undo files have the replaced SSTs of the write column family and the write-ahead logs anyway.
-// Before the store changes, Write adds a directory with all else that TiKV would destroy:
+// Before the store changes, Write adds a directory with copies of what TiKV would destroy:
 //
 //	the records of unapplied log entries, and the locks
-//	the long values of the deleted versions, also those in Titan's blob files
 //	TiDB's schema at T
-//	which of the changed rows did not exist at T
+//	a newer.Note for each changed row that did not exist at T
 //
-// These are copies, so the space of the undo files does not grow when TiKV compacts. After a small
-// rewind, and in a damaged store, the directory has the deleted and the previous versions, too.
+// After a large rewind (rewrite.Effect.IsLarge), the undo files also get hard links of the SSTs and
+// blob files with the deleted long values: see Plan. These take disk space only when TiKV replaces
+// them. After a small rewind, in a damaged store and in a fleet, the directory instead has copies
+// of the deleted and the previous versions, with their values.
 //
 // Open reads all this as a store. saved.go notes the files that were written from it.
 package keptrows
@@ -34,15 +35,19 @@ import (
 
 // The directory has SSTs, and an index that is written last:
 //
-//	<undo files>/deleted-rows/write-1.sst, default-2.sst, …
+//	<undo files>/deleted-rows/write-1.sst, default-2.sst, notes-3.sst, …
 //	<undo files>/deleted-rows/MANIFEST-rows    xxh3 of the rest in hex | newline | index as JSON
 //
 // In an encrypted store, files with such names are encrypted.
 const (
 	dirName     = "deleted-rows"
 	indexName   = "MANIFEST-rows"
-	indexFormat = 1
+	indexFormat = 2
 )
+
+// cfNotes is a column family that TiKV does not have. It maps the database key of a row, without a
+// timestamp, to its newer.Note.
+const cfNotes = "notes"
 
 // index describes the directory. Later releases must read it.
 type index struct {
@@ -62,17 +67,17 @@ type index struct {
 	LastSeq    uint64 `json:"last_seq"`
 	// Tables are the SSTs of the directory.
 	Tables []table `json:"tables"`
-	// Hidden and Absent are those of newer.Kept.
-	Hidden []uint64 `json:"hidden_rows,omitempty"`
-	Absent []uint64 `json:"absent_rows,omitempty"`
+	hashedNotes
 
-	// IsPartial tells that the versions are in the saved write-ahead logs, and in the saved SSTs
-	// with the numbers Replaced. Newest has the newest timestamp of other SSTs, by their numbers.
-	// Complete has the rows whose previous versions are in Tables.
-	IsPartial bool               `json:"partial,omitempty"`
-	Replaced  []uint64           `json:"replaced,omitempty"`
-	Newest    map[uint64]mvcc.TS `json:"newest,omitempty"`
-	Complete  []cluster.Span     `json:"complete,omitempty"`
+	// IsLarge tells that the versions are in the saved write-ahead logs, and in the saved SSTs with
+	// the numbers Saved. Blobs has the sizes of the saved blob files, and Newest the newest
+	// timestamp of other SSTs, by their numbers. Complete has the rows whose previous versions are
+	// in Tables.
+	IsLarge  bool               `json:"partial,omitempty"`
+	Saved    []uint64           `json:"replaced,omitempty"`
+	Blobs    map[uint64]uint64  `json:"blobs,omitempty"`
+	Newest   map[uint64]mvcc.TS `json:"newest,omitempty"`
+	Complete []cluster.Span     `json:"complete,omitempty"`
 }
 
 type table struct {
@@ -119,7 +124,7 @@ func decodeIndex(path string, content []byte) (*index, error) {
 	if err := json.Unmarshal(content[n:], x); err != nil {
 		return nil, errs.Corruptf(path, 0, "%v", err)
 	}
-	if x.Format != indexFormat {
+	if x.Format < 1 || x.Format > indexFormat {
 		return nil, errs.Unsupportedf(path, "it has format %d", x.Format)
 	}
 	return x, nil

@@ -2,11 +2,13 @@ package keptrows
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"math"
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -17,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
+	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -44,10 +47,10 @@ func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIde
 	if err := r.readIndex(ident); err != nil {
 		return nil, err
 	}
-	r.kept = &newer.Kept{AppliedSeq: r.AppliedSeq, Absent: r.Absent, Hidden: r.Hidden,
-		IsPartial: r.IsPartial, Complete: r.Complete, Info: &cluster.Info{ClusterID: r.ClusterID,
-			StoreID: r.StoreID, Raw: r.Raw, Replicas: r.Replicas}}
-	if r.IsPartial && !tx.J.Idle {
+	r.kept = &newer.Kept{AppliedSeq: r.AppliedSeq, IsLarge: r.IsLarge, Complete: r.Complete,
+		Info: &cluster.Info{ClusterID: r.ClusterID, StoreID: r.StoreID, Raw: r.Raw,
+			Replicas: r.Replicas}}
+	if r.IsLarge && !tx.J.Idle {
 		if err := r.addSavedFiles(); err != nil {
 			return nil, err
 		}
@@ -61,19 +64,43 @@ func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIde
 	if err != nil {
 		return nil, err
 	}
+	blobs, err := r.openBlobs()
+	if err != nil {
+		return nil, err
+	}
 	ident.APIVersion = raftstate.APIVersion(r.APIVersion)
 	s, err := scan.OpenExcerpt(fs, l, scan.Excerpt{Dir: tx.Backup(), Ident: ident, Live: r.Live,
-		DB: rocks.Options{State: state, WALDir: r.walDir, SkipDamage: r.isBare,
+		Titan: blobs, DB: rocks.Options{State: state, WALDir: r.walDir, SkipDamage: r.isBare,
 			TablePath: func(number uint64) string { return r.paths[number] }}}, o)
 	if err != nil {
 		return nil, err
 	}
-	if log := s.DB.Log; r.IsPartial && !r.isBare &&
+	if log := s.DB.Log; r.IsLarge && !r.isBare &&
 		(log.Err() != nil || log.LastSequence < r.LoggedSeq) {
 		return nil, errors.Join(errs.Corruptf(r.walDir, 0,
 			"a saved write-ahead log is damaged or missing"), s.Close())
 	}
+	if err = r.upgrade(s.DB); err == nil {
+		r.kept.NoteOf, err = openNotes(s.DB)
+	}
+	if err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
 	return &Opened{Store: s, Kept: r.kept, Best: r.Best, IsBare: r.isBare}, nil
+}
+
+// openNotes returns newer.Kept.NoteOf. It is valid until db is closed.
+func openNotes(db *rocks.DB) (func(row []byte) (newer.Note, error), error) {
+	notes, err := db.CF(cfNotes).NewLookups(nil, nil, nil)
+	var mu sync.Mutex
+	return func(row []byte) (newer.Note, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if !notes.Lookup(row) {
+			return "", notes.Err()
+		}
+		return newer.Note(notes.Value()), nil
+	}, err
 }
 
 // reader is one call of Open.
@@ -99,7 +126,7 @@ func (r *reader) readIndex(ident raftstate.StoreIdent) error {
 	if errors.Is(err, os.ErrNotExist) {
 		// The regions are unknown, so the store votes on all keys.
 		r.isBare = true
-		r.index = &index{ClusterID: ident.ClusterID, StoreID: ident.StoreID, IsPartial: true,
+		r.index = &index{ClusterID: ident.ClusterID, StoreID: ident.StoreID, IsLarge: true,
 			AppliedSeq: ikey.MaxSeq, Live: []keyrange.Span{{}},
 			Replicas: []cluster.Replica{{NoApplyState: true, Gaps: "its record is not kept"}}}
 		return nil
@@ -132,7 +159,7 @@ func (r *reader) addSavedFiles() error {
 			r.addLevel(name, level, files, saved)
 		}
 	}
-	for _, number := range r.Replaced {
+	for _, number := range r.Saved {
 		if r.paths[number] == "" {
 			return errs.Corruptf(r.tx.Backup(), 0, "%s is not among the undo files",
 				manifest.TableName(number))
@@ -157,7 +184,7 @@ func (r *reader) addLevel(cf string, level int, files []*manifest.FileMeta,
 	var unkept []newer.UnkeptSST
 	for _, f := range files {
 		path := saved[manifest.TableName(f.Number)]
-		if path != "" && (cf == scan.CFWrite || r.isBare) {
+		if path != "" {
 			r.files[cf] = append(r.files[cf], manifest.NewFile{Level: level, File: f})
 			r.paths[f.Number] = path
 			continue
@@ -176,6 +203,18 @@ func (r *reader) addLevel(cf string, level int, files []*manifest.FileMeta,
 	default:
 		r.kept.Unkept = append(r.kept.Unkept, unkept)
 	}
+}
+
+// openBlobs opens the saved blob files. It returns nil if there are none.
+func (r *reader) openBlobs() (*titan.Store, error) {
+	if len(r.Blobs) == 0 || r.tx.J.Idle {
+		return nil, nil
+	}
+	saved, err := r.tx.SavedFrom(cmp.Or(r.layout.TitanDir, r.fs.PathJoin(r.layout.KVDir, "titandb")))
+	for _, path := range saved { // they are all in one directory
+		return titan.OpenFiles(r.fs, r.fs.PathDir(path), r.Blobs), nil
+	}
+	return nil, errors.Join(err, errs.Corruptf(r.tx.Backup(), 0, "it has no blob file"))
 }
 
 // firstNumber is above the number of any SST of a store.
@@ -202,6 +241,7 @@ func (r *reader) buildVersion() (*manifest.State, error) {
 	if r.old != nil {
 		families, state.LastSeq, state.MinLogToKeep = r.old.CFs, r.old.LastSeq, r.old.MinLogToKeep
 	}
+	families = append(slices.Clip(families), &manifest.CF{ID: math.MaxInt32, Name: cfNotes})
 	for _, cf := range families {
 		edits := []*manifest.Edit{{CF: cf.ID, NewFiles: r.files[cf.Name]}}
 		if cf.ID != 0 {

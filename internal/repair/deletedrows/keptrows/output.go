@@ -10,9 +10,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/engine/titan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -27,9 +29,11 @@ type output struct {
 	// wanted has the keys of the long values of the current row. Transactions can commit in another
 	// order than they began, so endRow sorts them.
 	wanted [][]byte
+	// skipsSaved leaves out the values that another of the undo files has.
+	skipsSaved bool
 
 	atT    *scan.RowProbe
-	values *cluster.LongValues
+	values *scan.Values
 }
 
 type openSST struct {
@@ -41,7 +45,7 @@ type openSST struct {
 
 func (w *writer) newOutput() *output {
 	return &output{w: w, ssts: map[string]*openSST{}, atT: w.Store.NewRowProbe(w.T),
-		values: cluster.NewLongValues(w.Store)}
+		values: w.Store.Values(scan.SpanOf(nil, nil).End), skipsSaved: w.IsLarge}
 }
 
 func (o *output) open(cf string) (*openSST, error) {
@@ -77,6 +81,14 @@ func (o *output) addVersion(row []byte, k ikey.Key, record []byte) error {
 	return o.add(scan.CFWrite, k, record)
 }
 
+// addNote adds the note of a row. The deleted-rows file has no index entries, so they need none.
+func (o *output) addNote(row []byte, note newer.Note) error {
+	if keyrange.IsIndexKey(row[1:]) {
+		return nil
+	}
+	return o.add(cfNotes, put(row, o.w.LastSeq+1), []byte(note))
+}
+
 func (o *output) wantValue(row []byte, start mvcc.TS) {
 	o.wanted = append(o.wanted, mvcc.AppendTS(bytes.Clone(row), start))
 }
@@ -92,23 +104,40 @@ func (o *output) endRow() error {
 	return nil
 }
 
-// copyValue copies a long value, unless a saved write-ahead log has it. If it cannot be read, a
-// tombstone takes its place, so that the version is unreadable later, too.
+// copyValue copies a long value. If it cannot be read, a tombstone takes its place, so that the
+// version is unreadable later, too.
 func (o *output) copyValue(key []byte) error {
 	if keyrange.IsIndexKey(key[1:]) { // the deleted-rows file has no index entries
 		return nil
 	}
+	if o.skipsSaved {
+		if at, _ := o.values.Find(key); at != nil && o.w.isSaved(at) { // Get repeats an error
+			return nil
+		}
+	}
 	k := put(key, o.w.LastSeq+1)
-	value, loggedAt, err := o.values.Get(key)
-	switch {
-	case errs.Unreadable(err):
-		k.Kind = ikey.KindDelete
-	case err != nil:
+	value, found, err := o.values.Get(key)
+	if errs.IgnoreUnreadable(err) != nil {
 		return err
-	case o.w.IsPartial && 0 < loggedAt && loggedAt <= o.w.LoggedSeq:
-		return nil
+	}
+	if !found {
+		k.Kind = ikey.KindDelete
 	}
 	return o.add(scan.CFDefault, k, value)
+}
+
+// isSaved tells whether the files that a large rewind saves have the value at which a pass stands.
+func (w *writer) isSaved(at *rocks.Pass) bool {
+	e := w.Plan.large
+	if at.Kind() == ikey.KindBlobIndex {
+		if blob, _ := titan.ParseIndex(at.Value()); e.ValueBlobs[blob.File] == 0 {
+			return false
+		}
+	}
+	if f := at.File(); f != nil {
+		return e.ValueSSTs[f.Number] > 0
+	}
+	return at.Seq() <= w.LoggedSeq
 }
 
 // finish makes the SSTs durable. err is the result of the pass.
@@ -125,7 +154,7 @@ func (o *output) finish(err error) error {
 			err = t.AddRangeDel(d)
 		}
 	}
-	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite} {
+	for _, cf := range []string{scan.CFDefault, scan.CFLock, scan.CFWrite, cfNotes} {
 		t := o.ssts[cf]
 		if t == nil {
 			continue

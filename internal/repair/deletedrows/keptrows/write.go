@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"syscall"
 
@@ -17,7 +18,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
-	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
@@ -29,8 +29,6 @@ type Request struct {
 	// other stores could not be asked.
 	Info *cluster.Info
 	Best []cluster.Span
-	// IsSmall allows a pass over the deleted versions.
-	IsSmall bool
 	// IsDeclined is that of the Note.
 	IsDeclined bool
 }
@@ -41,8 +39,7 @@ type Source struct {
 	Rows  *cluster.Local
 	Tx    *journal.Tx
 	T     mvcc.TS
-	// Effect is that of the rewind. It is nil if the store is damaged, or is not rewound.
-	Effect *rewrite.Effect
+	Plan  Plan
 	// HasRoom tells whether the disk still has room for the repair.
 	HasRoom func(context.Context) (bool, error)
 }
@@ -60,7 +57,7 @@ func Write(ctx context.Context, from Source, r Request) error {
 	if there, err := fsys.Exists(s.FS, s.FS.PathJoin(dir, indexName)); err != nil {
 		return err
 	} else if there { // the earlier run may have been killed before this step
-		return cmp.Or(fsys.SyncDir(s.FS, dir), fsys.SyncDir(s.FS, from.Tx.Backup()))
+		return errors.Join(fsys.SyncDir(s.FS, dir), fsys.SyncDir(s.FS, from.Tx.Backup()))
 	}
 	defer progress.Begin(s.FS, "keeping the deleted rows").End()
 	db := s.DB
@@ -68,10 +65,7 @@ func Write(ctx context.Context, from Source, r Request) error {
 		ClusterID: r.Info.ClusterID, StoreID: r.Info.StoreID,
 		APIVersion: int32(s.Ident.APIVersion), Raw: r.Info.Raw, Replicas: r.Info.Replicas,
 		Best: r.Best, LoggedSeq: max(db.State.LastSeq, db.Log.LastSequence),
-		AppliedSeq: from.Rows.AppliedSeq(), LastSeq: db.LastSeq}}
-	hasOwnFiles := len(s.Found.Files) == 0 && !db.Salvaged && db.Mended == nil &&
-		db.Rebuilt == nil && db.Log.Err() == nil
-	w.IsPartial = !r.IsSmall && from.Effect != nil && hasOwnFiles
+		AppliedSeq: from.Rows.AppliedSeq(), LastSeq: db.LastSeq, IsLarge: from.Plan.large != nil}}
 	err := w.write()
 	if err != nil {
 		_ = progress.Unrefused(s.FS).RemoveAll(dir) // without its index, it counts as absent anyway
@@ -101,8 +95,8 @@ func (w *writer) write() error {
 			keyrange.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey})
 	}
 	steps := []func(*output) error{w.copyLocks, w.copySchemas, w.copyVersions}
-	if w.IsPartial {
-		steps = []func(*output) error{w.copyLocks, w.copySchemas, w.copyEntries, w.copyLongValues}
+	if w.IsLarge {
+		steps = []func(*output) error{w.copyLocks, w.copySchemas, w.copyEntries, w.noteAbsentRows}
 	}
 	for _, step := range steps {
 		out := w.newOutput()
@@ -110,14 +104,15 @@ func (w *writer) write() error {
 			return err
 		}
 	}
-	if err := cmp.Or(w.describeSSTs(), fsys.SyncDir(fs, w.dir)); err != nil {
+	if err := w.describeSSTs(); err != nil {
+		return err
+	}
+	if err := fsys.SyncDir(fs, w.dir); err != nil {
 		return err
 	}
 	if hasRoom, err := w.HasRoom(w.ctx); !hasRoom {
 		return cmp.Or(err, errs.IO("write", w.dir, syscall.ENOSPC))
 	}
-	slices.Sort(w.Absent)
-	slices.Sort(w.Hidden)
 	path := fs.PathJoin(w.dir, indexName)
 	f, err := fsys.CreatePrivate(fs, path+".tmp")
 	if err != nil {
@@ -126,20 +121,24 @@ func (w *writer) write() error {
 	if err := fsys.Finish(f, w.index.write(f)); err != nil {
 		return errs.IO("write", path+".tmp", err)
 	}
-	return cmp.Or(fsys.RenameSync(fs, path+".tmp", path), fsys.SyncDir(fs, w.Tx.Backup()))
+	if err := fsys.RenameSync(fs, path+".tmp", path); err != nil {
+		return err
+	}
+	return fsys.SyncDir(fs, w.Tx.Backup())
 }
 
-// describeSSTs notes which SSTs the undo files will have, and how new the others are.
+// describeSSTs notes which files the undo files will have, and how new the other SSTs are.
 func (w *writer) describeSSTs() error {
-	if !w.IsPartial {
+	if !w.IsLarge {
 		return nil
 	}
 	bounds, err := w.Store.TimeBounds(scan.CFWrite)
 	if err != nil {
 		return err
 	}
-	w.Replaced, w.Newest = w.Effect.ReplacedSSTs(), map[uint64]mvcc.TS{}
-	w.Absent = append(w.Absent, w.Effect.AbsentRows()...)
+	e := w.Plan.large
+	w.Saved = append(e.ReplacedSSTs(), slices.Sorted(maps.Keys(e.ValueSSTs))...)
+	w.Blobs, w.Newest = e.ValueBlobs, map[uint64]mvcc.TS{}
 	for _, f := range w.Store.DB.CF(scan.CFWrite).Files() {
 		if b := bounds.Of(f.Number); b.Trust && b.Max <= w.T {
 			w.Newest[f.Number] = b.Max
@@ -151,7 +150,9 @@ func (w *writer) describeSSTs() error {
 // eachRecord calls fn at each record of a stream, and closes the stream.
 func (w *writer) eachRecord(in *rocks.Stream, fn func() error) (err error) {
 	for ok := in.First(); ok && err == nil; ok = in.Next() {
-		err = cmp.Or(w.checkInterrupt(), fn())
+		if err = w.checkInterrupt(); err == nil {
+			err = fn()
+		}
 	}
 	return errors.Join(err, in.Close())
 }
@@ -186,9 +187,14 @@ func (w *writer) copyLocks(out *output) error {
 			}
 		}
 		if hasData {
-			err = w.notePrevious(out, row)
+			if err := w.notePrevious(out, row); err != nil {
+				return err
+			}
 		}
-		return cmp.Or(err, out.add(scan.CFLock, put(row, in.Seq()), record), out.endRow())
+		if err := out.add(scan.CFLock, put(row, in.Seq()), record); err != nil {
+			return err
+		}
+		return out.endRow()
 	})
 }
 
@@ -199,12 +205,12 @@ func put(key []byte, seq uint64) ikey.Key {
 // notePrevious copies the version at T of a row. For a large rewind, it only notes that there is
 // none: GC can make that impossible to tell later.
 func (w *writer) notePrevious(out *output, row []byte) error {
-	if !w.IsPartial {
+	if !w.IsLarge {
 		return w.copyPrevious(out, row)
 	}
 	_, record, err := out.atT.Find(row)
 	if record == nil && err == nil {
-		w.Absent = append(w.Absent, newer.HashRow(row))
+		return out.addNote(row, newer.Absent)
 	}
 	return errs.IgnoreUnreadable(err)
 }
@@ -213,8 +219,7 @@ func (w *writer) notePrevious(out *output, row []byte) error {
 func (w *writer) copyPrevious(out *output, row []byte) error {
 	commit, record, err := out.atT.Find(row)
 	if errs.Unreadable(err) {
-		w.Hidden = append(w.Hidden, newer.HashRow(row))
-		return nil
+		return out.addNote(row, newer.Hidden)
 	}
 	if err != nil || commit == 0 {
 		return err
@@ -229,11 +234,13 @@ func (w *writer) copyPrevious(out *output, row []byte) error {
 // copyRows copies the versions after T that a stream has, if wanted, and those at T of their rows.
 func (w *writer) copyRows(out *output, in *rocks.Stream, onlyAtT bool) error {
 	var current []byte
-	endRow := func() (err error) {
+	endRow := func() error {
 		if current != nil && !keyrange.IsIndexKey(current[1:]) {
-			err = w.copyPrevious(out, current)
+			if err := w.copyPrevious(out, current); err != nil {
+				return err
+			}
 		}
-		return cmp.Or(err, out.endRow())
+		return out.endRow()
 	}
 	err := w.eachRecord(in, func() error {
 		row, commit, ok := mvcc.SplitKey(in.User())
@@ -269,6 +276,7 @@ func (w *writer) copyVersions(out *output) error {
 
 // copySchemas copies TiDB's schema at T, in each keyspace.
 func (w *writer) copySchemas(out *output) error {
+	out.skipsSaved = false // the undo files link only deleted values
 	keyspaces, err := w.listKeyspaces()
 	if err != nil {
 		return err
@@ -322,29 +330,37 @@ func (w *writer) copyEntries(out *output) (err error) {
 		return err
 	}
 	var current []byte
-	in := writes.Log().Iter()
-	for ok := in.First(); ok && err == nil; ok = in.Next() {
-		k := in.Key()
-		if k.Seq <= w.LoggedSeq {
-			continue
-		}
+	copyRecord := func(k ikey.Key, value []byte) error {
 		row, commit, isTxn := mvcc.SplitKey(k.User)
 		if !isTxn || commit <= w.T || k.Kind != ikey.KindPut {
-			err = out.add(scan.CFWrite, k, in.Value())
-			continue
+			return out.add(scan.CFWrite, k, value)
 		}
 		if !bytes.Equal(row, current) {
 			current = append(current[:0], row...)
-			err = cmp.Or(out.endRow(), w.notePrevious(out, row))
+			if err := out.endRow(); err != nil {
+				return err
+			}
+			if err := w.notePrevious(out, row); err != nil {
+				return err
+			}
 		}
-		err = cmp.Or(err, w.checkInterrupt(), out.addVersion(row, k, in.Value()))
+		return out.addVersion(row, k, value)
+	}
+	in := writes.Log().Iter()
+	for ok := in.First(); ok && err == nil; ok = in.Next() {
+		if err = w.checkInterrupt(); err == nil && in.Key().Seq > w.LoggedSeq {
+			err = copyRecord(in.Key(), in.Value())
+		}
 	}
 	return errors.Join(err, in.Err(), in.Close())
 }
 
-// copyLongValues copies the long values of the versions in the saved files.
-func (w *writer) copyLongValues(out *output) error {
-	return w.Effect.EachLongValue(func(key []byte) error {
-		return cmp.Or(w.checkInterrupt(), out.copyValue(key))
+// noteAbsentRows notes which rows of the versions in the saved files did not exist at T.
+func (w *writer) noteAbsentRows(out *output) error {
+	return w.Plan.large.EachAbsentRow(func(row []byte) error {
+		if err := w.checkInterrupt(); err != nil {
+			return err
+		}
+		return out.addNote(row, newer.Absent)
 	})
 }

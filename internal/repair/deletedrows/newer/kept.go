@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"slices"
 
-	"github.com/zeebo/xxh3"
-
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
@@ -24,14 +22,13 @@ type Kept struct {
 	Info *cluster.Info
 	// AppliedSeq is the last sequence number before these entries.
 	AppliedSeq uint64
-	// Absent and Hidden are sorted results of HashRow. These rows had no value at T, or damage has
-	// hidden it.
-	Absent, Hidden []uint64
-	// IsPartial tells that previous versions may be missing, except in Complete. They were then in
+	// NoteOf returns the note of a row, by its database key without a timestamp.
+	NoteOf func(row []byte) (Note, error)
+	// IsLarge tells that previous versions may be missing, except in Complete. They were then in
 	// the SSTs of Unkept. Each list of SSTs is sorted.
-	IsPartial bool
-	Complete  []cluster.Span
-	Unkept    [][]UnkeptSST
+	IsLarge  bool
+	Complete []cluster.Span
+	Unkept   [][]UnkeptSST
 }
 
 // UnkeptSST is an SST that the rewind has left in the store. It has no version after Newest.
@@ -40,8 +37,14 @@ type UnkeptSST struct {
 	Newest mvcc.TS
 }
 
-// HashRow returns the hash of the database key of a row, without a timestamp.
-func HashRow(row []byte) uint64 { return xxh3.Hash(row) }
+// A Note says why the undo files have no previous version of a row. Most rows have none.
+type Note string
+
+// The notes. Undo files store them.
+const (
+	Absent Note = "absent" // the row had no value at T
+	Hidden Note = "hidden" // damage has hidden its version at T
+)
 
 // AttachKept makes an opened excerpt answer cluster.Open, with Options.Applied, and List.
 func AttachKept(to *rpc.Local, s *scan.Store, k *Kept) {
@@ -64,19 +67,18 @@ var errHidden = errs.Corruptf("", 0, "damage has hidden the previous version")
 
 // correctPrevious replaces the previous version that the undo files have of a row, unless that is
 // proven to be the true one. found is the zero Row if they have none.
-func (k *Kept) correctPrevious(row *newerRow, found *cluster.Row) {
-	hash := HashRow(row.key)
-	_, isHidden := slices.BinarySearch(k.Hidden, hash)
-	_, isAbsent := slices.BinarySearch(k.Absent, hash)
-	switch {
-	case isHidden:
+func (k *Kept) correctPrevious(row *newerRow, found *cluster.Row) error {
+	note, err := k.NoteOf(row.key)
+	switch isAbsent := note == Absent; {
+	case note == Hidden:
 		*found = cluster.Row{Key: row.user, Err: errHidden}
-	case !k.IsPartial || keyrange.HasKey(k.Complete, row.key):
+	case !k.IsLarge || keyrange.HasKey(k.Complete, row.key):
 	case !isAbsent && (found.Err != nil || k.mayLack(row.key, found.CommitTS)):
 		*found = cluster.Row{Key: row.user, Deleted: true, CommitTS: placeholder}
 	case isAbsent || found.Key == nil:
 		*found = cluster.Row{Key: row.user, Deleted: true, CommitTS: provenAbsent}
 	}
+	return err
 }
 
 // mayLack tells whether an SST that is not among the undo files may have a version of a row that is

@@ -310,7 +310,9 @@ func (r *newerReader) addPrevious() error {
 		return err
 	}
 	if r.kept != nil {
-		r.kept.correctPrevious(&r.row, &v.Row)
+		if err := r.kept.correctPrevious(&r.row, &v.Row); err != nil {
+			return err
+		}
 	}
 	if v.Key == nil {
 		return nil

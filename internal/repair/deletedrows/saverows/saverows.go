@@ -244,7 +244,7 @@ func (s *saver) write(ctx context.Context) (err error) {
 	if len(r.BareStores) > 0 {
 		job.Doubts = append(job.Doubts, deletedrows.Unlisted)
 	}
-	if slices.ContainsFunc(s.files, func(u *undoFiles) bool { return u.IsPartial }) {
+	if slices.ContainsFunc(s.files, func(u *undoFiles) bool { return u.IsLarge }) {
 		if err := s.openRepaired(ctx, job); err != nil {
 			return err
 		}

@@ -43,9 +43,9 @@ type store struct {
 // undoFiles describes the undo files of a rewind on one store.
 type undoFiles struct {
 	StoreID uint64
-	// IsBare and Best are those of keptrows.Opened, IsPartial that of newer.Kept.
-	IsBare, IsPartial bool
-	Best              []cluster.Span
+	// IsBare and Best are those of keptrows.Opened, IsLarge that of newer.Kept.
+	IsBare, IsLarge bool
+	Best            []cluster.Span
 	// HasChanged: TiKV or another repair has changed the store since.
 	// IsRepairedAgain: a repair has.
 	HasChanged, IsRepairedAgain bool
@@ -79,7 +79,7 @@ func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
 	}
 	s.local.Defer(s.kept.Store.Close)
 	u := &undoFiles{StoreID: record.StoreID, IsBare: s.kept.IsBare, Best: s.kept.Best,
-		IsPartial: s.kept.Kept.IsPartial, HasChanged: s.tx.Check() != nil}
+		IsLarge: s.kept.Kept.IsLarge, HasChanged: s.tx.Check() != nil}
 	later := all[1+slices.IndexFunc(all, func(t *journal.Tx) bool { return t.J.PlanID == id }):]
 	u.IsRepairedAgain = slices.ContainsFunc(later,
 		func(t *journal.Tx) bool { return t.InPlace() && t.J.Command != clean.Command })
