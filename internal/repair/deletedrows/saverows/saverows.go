@@ -69,7 +69,8 @@ func (r *Result) Err() error {
 	case len(r.MissingStores) > 0:
 		e.Reason = "rows may be missing: the undo files of " + humanize.Stores(r.MissingStores) +
 			" were not read"
-		e.Advice = hint.Words("unless they are lost, pass the directories of all stores")
+		e.Advice = hint.Words("unless they are lost, pass the directories of all stores, or " +
+			"copies of their undo files: docs/runbooks/deleted-rows.md")
 	case len(r.BareStores) > 0:
 		e.Reason = "rows and values may be missing: the undo files of " +
 			humanize.Stores(r.BareStores) + " have no unapplied entries, and few long values"
