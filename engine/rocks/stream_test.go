@@ -165,7 +165,8 @@ func lookups(t *testing.T, cf *rocks.CF, lower, upper []byte, want []seenRecord,
 	}
 	var keys []string
 	for ; all.Valid(); all.Next() {
-		if keys = append(keys, string(all.User())); rng.IntN(20) > 0 {
+		keys = append(keys, string(all.User()))
+		if rng.IntN(20) > 0 {
 			continue
 		}
 		key := keys[len(keys)-1]

@@ -49,7 +49,8 @@ func TestCrashLargeRewind(t *testing.T) {
 					return
 				}
 				got, err := keptValues(mem.CrashClone(vfs.CrashCloneCfg{}))
-				if w.points.Add(1); err != nil || !maps.Equal(got, want) {
+				w.points.Add(1)
+				if err != nil || !maps.Equal(got, want) {
 					w.fail(label, "%d of %d values: %v", len(got), len(want), err)
 				}
 			})

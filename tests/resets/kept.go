@@ -48,7 +48,8 @@ func KeptValues(fs fsys.FS, dir string, t mvcc.TS) (_ map[string]string, err err
 		}
 		var r cluster.Row
 		r.Key, _ = mvcc.UserKey(row)
-		if err = values.Fill(&r, write); r.Err != nil {
+		err = values.Fill(&r, write)
+		if r.Err != nil {
 			err = fmt.Errorf("version %X: %w", in.User(), r.Err)
 		}
 		all[string(in.User())] = string(r.Value)

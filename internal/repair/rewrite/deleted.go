@@ -137,7 +137,10 @@ func (w *Rewriter) answerExistedAt(e *Effect) {
 	}
 	load := sync.OnceValues(func() (map[string]bool, error) {
 		rows := map[string]bool{}
-		return rows, e.EachAbsentRow(func(row []byte) error { rows[string(row)] = true; return nil })
+		return rows, e.EachAbsentRow(func(row []byte) error {
+			rows[string(row)] = true
+			return nil
+		})
 	})
 	e.ExistedAt = func(t mvcc.TS, row []byte) (existed, isKnown bool) {
 		isAbsent, err := load()

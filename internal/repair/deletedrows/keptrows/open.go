@@ -210,7 +210,8 @@ func (r *reader) openBlobs() (*titan.Store, error) {
 	if len(r.Blobs) == 0 || r.tx.J.Idle {
 		return nil, nil
 	}
-	saved, err := r.tx.SavedFrom(cmp.Or(r.layout.TitanDir, r.fs.PathJoin(r.layout.KVDir, "titandb")))
+	dir := cmp.Or(r.layout.TitanDir, r.fs.PathJoin(r.layout.KVDir, "titandb"))
+	saved, err := r.tx.SavedFrom(dir)
 	for _, path := range saved { // they are all in one directory
 		return titan.OpenFiles(r.fs, r.fs.PathDir(path), r.Blobs), nil
 	}
