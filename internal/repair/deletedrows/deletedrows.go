@@ -1,17 +1,3 @@
-// Package deletedrows counts the versions that a rewind deletes, and saves them in a file on the
-// control host, so that people can enter them again.
-//
-//	count.go        how many there are
-//	deletedrows.go  whether there is a file, and what the screens say of it
-//	job.go          saving, during a rewind or after it
-//	estimate.go     how large it will be, and how long it will take
-//	file.go         where the file may be, and how it is written
-//	space.go        how much of the disk it may take
-//	content.go      its lines, in order and on several threads
-//	line.go         the format of one line
-//	doubts.go       whether it has the entire loss
-//	examine.go      whether a file is still as it was written
-//	void.go         what an undo does to it
 package deletedrows
 
 import (

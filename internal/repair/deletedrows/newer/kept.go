@@ -12,10 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// After a rewind, the undo files of the stores answer List.Each as the stores did before it. They
-// have all versions after T, but not each previous one. In place of such a version they send a
-// placeholder, and previous.go looks it up in the repaired stores.
-
 // Kept describes the undo files of one store.
 type Kept struct {
 	// Info is that of the store before the rewind, after it had applied all log entries.
@@ -54,8 +50,8 @@ func AttachKept(to *rpc.Local, s *scan.Store, k *Kept) {
 	to.Attach(ExistedAt(func(mvcc.TS, []byte) (bool, bool) { return false, true }))
 }
 
-// The commit_ts of two deletions that stand for a previous version. List.Each sends them after any
-// true one, and the certain one first.
+// The commit_ts of two deletions that stand for a previous version which the undo files do not
+// have. List.Each sends them after any true one, and the certain one first.
 const (
 	placeholder  mvcc.TS = 0
 	provenAbsent mvcc.TS = 1
