@@ -5,7 +5,9 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -50,7 +52,7 @@ func shortPut(key string, start, commit mvcc.TS, value string) report.Record {
 		Value: w.Append(nil)}
 }
 
-// rewindIntact returns the file of the undamaged cluster, and its newest Put. All raft logs have it.
+// rewindIntact returns the file of the intact cluster, and its newest Put. All raft logs have it.
 func rewindIntact(t *testing.T) ([]byte, savedVersion) {
 	s := newSite(t, "tidb-mistakes")
 	s.run(0, rewindMistakes+" --deleted-rows /now.jsonl", s.dirs...)
@@ -234,5 +236,38 @@ func TestLaterFileNoticesBadBlocks(t *testing.T) {
 	}
 	if withFile == 0 {
 		t.Error("no bad block has cost only some values")
+	}
+}
+
+// The only store has lost an SST with keys of the schema. The other SSTs still define its tables.
+func TestLaterFileHasTheSchemaOfADamagedStore(t *testing.T) {
+	const name = "tidb-tables"
+	s := newSite(t, name)
+	lost := must(many.AddSST(memfs.New(s.mem), s.dirs[0], 1, time.Unix(1, 0),
+		[]report.Record{shortPut("6D", 1, 2, ""), shortPut("6E", 1, 2, "")}))
+	if err := s.mem.Remove(lost); err != nil {
+		t.Fatal(err)
+	}
+	if !s.rewindAnyway(name, nil) || len(linesWith(s.file("/now.jsonl"), `"row":{`)) == 0 {
+		t.Fatal("no row has columns")
+	}
+	s.demandSameFile(s.saveLater(2, s.dirs...).File, "/now.jsonl")
+}
+
+func TestOversizedIndexOfKeptRowsIsRefused(t *testing.T) {
+	s := largeRewind(t)
+	dir := t.TempDir()
+	fixtures.CopyToDisk(t, s.mem, "/", dir)
+	index := must(filepath.Glob(dir + "/data/tikv-repair/*/deleted-rows/MANIFEST-rows"))[0]
+	if err := os.Truncate(index, 1900<<20); err != nil {
+		t.Fatal(err)
+	}
+	var said bytes.Buffer
+	env := memEnv(s.mem, &said, &said)
+	env.FS = fsys.NewOS()
+	status := newApp(env).Run(t.Context(),
+		[]string{"deleted-rows", "-o", dir + "/later.jsonl", dir + "/data"})
+	if status == 0 || !strings.Contains(said.String(), "at most 512 MiB") {
+		t.Errorf("status %d: %s", status, &said)
 	}
 }

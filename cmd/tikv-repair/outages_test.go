@@ -339,6 +339,8 @@ func TestSeedsOfLaterFiles(t *testing.T) {
 	for name, seed := range map[string]string{
 		"GC has taken the previous version from one replica": "nolull:12600714/1,2",
 		"a replica has an older previous version":            "noddl:nolull:12600428/3",
+		"only one replica has the Delete at T":               "noddl:nolull:13100314/1,2,3,4,5",
+		"only a lagging replica has the row at T":            "nolull:quick:13100365",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

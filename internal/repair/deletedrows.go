@@ -25,10 +25,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file has the steps that read the versions which a rewind deletes. priceRewind counts them
-// for the preview. saveDeletedRows writes them into a file, after the operator's yes and before the
-// first fence. So a run that continues a fenced repair finds the file complete. keepDeletedRows
-// lets the command deleted-rows write the same file later.
+// This file has the driver's share of package deletedrows. The file is written after the operator's
+// yes and before the first fence, so a run that continues a fenced repair finds it complete.
 
 // priceRewind sets the loss of a new rewind and the price in its plan, and chooses the file for the
 // deleted rows.
@@ -117,6 +115,15 @@ func (d *driver) hasManyLongValues() bool {
 }
 
 func (d *driver) replicasDiffer() bool { return len(d.options.Plan.Examination.Differences) > 0 }
+
+// mustCopyRows tells whether even a large rewind copies its rows into the undo files. A fleet
+// carries these to another machine. And if GC may have left other rows at T on each replica, the
+// repaired stores do not show which previous versions they had.
+func (d *driver) mustCopyRows() bool {
+	note := cmp.Or(d.plan.RowsNote, new(plan.RowsNote)) // that of an earlier run
+	differ := d.replicasDiffer() || slices.Contains(note.Doubts, deletedrows.ReplicasDiffer)
+	return !d.declinesRows() && (d.mode.onePart || differ && d.plan.MayBeCollected())
+}
 
 func (d *driver) isEncrypted() bool {
 	return slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })

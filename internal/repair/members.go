@@ -77,7 +77,7 @@ func (d *driver) newMembers() ([]*Participant, error) {
 func (d *driver) preparation(force map[string]bool, pdDirs []string) agent.Preparation {
 	writesWithoutPause := d.options.Confirm == nil && !d.options.OnlyFence
 	request := agent.Preparation{Force: force, PDDirs: pdDirs, OnePart: d.mode.onePart,
-		Unasked: writesWithoutPause, CopiesRows: d.mode.onePart && !d.declinesRows()}
+		Unasked: writesWithoutPause, CopiesRows: d.mustCopyRows()}
 	if !d.mode.onePart {
 		request.Dirs = append(d.dirs(), pdDirs...)
 	}

@@ -69,8 +69,7 @@ type Preparation struct {
 	// OnePart means that this run has only this store, although the plan may have others. If the
 	// store has lost its identity or region records, it takes them from the plan.
 	OnePart bool
-	// CopiesRows keeps the deleted rows in one directory, however many they are. The operator of a
-	// fleet carries that directory to another machine.
+	// CopiesRows keeps the deleted rows in one directory, however many they are.
 	CopiesRows bool
 }
 

@@ -1,19 +1,6 @@
 // Package keptrows keeps the versions that a rewind deletes readable in the undo files of a store,
-// until discard.
-//
-// The undo files have the replaced SSTs of the write column family and the write-ahead logs anyway.
-// Before the store changes, Write adds a directory with copies of what TiKV would destroy:
-//
-//	the records of unapplied log entries, and the locks
-//	TiDB's schema at T
-//	a newer.Note for each changed row that did not exist at T
-//
-// After a large rewind (rewrite.Effect.IsLarge), the undo files also get hard links of the SSTs and
-// blob files with the deleted long values: see Plan. These take disk space only when TiKV replaces
-// them. After a small rewind, in a damaged store and in a fleet, the directory instead has copies
-// of the deleted and the previous versions, with their values.
-//
-// Open reads all this as a store. saved.go notes the files that were written from it.
+// until discard. Write completes these files, and Open reads them as a store. The comment of
+// package deletedrows says what they have.
 package keptrows
 
 import (
@@ -43,6 +30,8 @@ const (
 	dirName     = "deleted-rows"
 	indexName   = "MANIFEST-rows"
 	indexFormat = 2
+	// maxIndexSize is enough for 500,000 replicas on one store.
+	maxIndexSize = 512 << 20
 )
 
 // cfNotes is a column family that TiKV does not have. It maps the database key of a row, without a

@@ -14,6 +14,7 @@ func FuzzIndex(f *testing.F) {
 	content := encode(f, want)
 	f.Add(content[17:], 0)
 	f.Add([]byte(`{"format":1,"replicas":[{}]}`), 20)
+	f.Add(append([]byte(`{"replicas":`), bytes.Repeat([]byte("["), 20_000)...), 0)
 	f.Fuzz(func(t *testing.T, text []byte, at int) {
 		_, _ = decodeIndex("f", append(checksumLine(text), text...))
 		changed := append([]byte(nil), content...)

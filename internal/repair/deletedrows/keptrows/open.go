@@ -122,9 +122,9 @@ type reader struct {
 
 func (r *reader) readIndex(ident raftstate.StoreIdent) error {
 	path := r.fs.PathJoin(dirOf(r.fs, r.tx), indexName)
-	content, err := fsys.ReadFile(r.fs, path, fsys.LargeFile)
+	content, err := fsys.ReadFile(r.fs, path, maxIndexSize)
 	if errors.Is(err, os.ErrNotExist) {
-		// The regions are unknown, so the store votes on all keys.
+		// The regions are unknown, so the store answers for all keys.
 		r.isBare = true
 		r.index = &index{ClusterID: ident.ClusterID, StoreID: ident.StoreID, IsLarge: true,
 			AppliedSeq: ikey.MaxSeq, Live: []keyrange.Span{{}},

@@ -218,8 +218,8 @@ func (w *writer) notePrevious(out *output, row []byte) error {
 // copyPrevious copies the version that a reader at T finds in a row, if any.
 func (w *writer) copyPrevious(out *output, row []byte) error {
 	commit, record, err := out.atT.Find(row)
-	if errs.Unreadable(err) {
-		return out.addNote(row, newer.Hidden)
+	if errs.Unreadable(err) { // a version that is left can still define a table
+		err = out.addNote(row, newer.Hidden)
 	}
 	if err != nil || commit == 0 {
 		return err
