@@ -443,21 +443,9 @@ func (t *TableInfo) CreateSequence(last *int64) string {
 	return s
 }
 
-// SequenceCounter is the kind of counter that has the last number which a sequence has reserved.
-const SequenceCounter = "SID"
-
-// Skip returns one line of SQL that moves a sequence on from the number at, so that it continues
-// after last. It returns "" if last is not ahead, as after a cycle or a restart.
-func (q *Sequence) Skip(database, name string, at, last int64) string {
-	if ascends := q.Increment > 0; last == at || (last > at) != ascends {
-		return ""
-	}
-	statement := q.advance(Quote(database)+"."+Quote(name), last)
-	if statement == "" {
-		return ""
-	}
-	return printableStatement(strings.TrimSuffix(statement, ";\n"))
-}
+// The counters of a sequence have the last number that it has reserved, and how often it has passed
+// its end.
+const SequenceCounter, CycleCounter = "SID", "SequenceCycle"
 
 // advance returns the statements after which a new sequence continues behind last.
 //

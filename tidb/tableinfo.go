@@ -42,6 +42,8 @@ type TableInfo struct {
 
 	// MaxShardRowIDBits is the highest ShardRowIDBits that the table has had.
 	MaxShardRowIDBits uint64 `json:"max_shard_row_id_bits"`
+	// FirstDBID is the database in which a moved table was created; 0: its present one.
+	FirstDBID int64 `json:"old_schema_id"`
 }
 
 // Public is the State of a table, a column or an index that clients can use. While a DDL job adds

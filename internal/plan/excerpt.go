@@ -45,6 +45,7 @@ func (s *StorePlan) concerns() func(*RegionPlan) bool {
 // regions, and no rows.
 func (p *Plan) Header() *Plan {
 	out := p.excerpt()
+	out.KeptCounters = nil
 	if p.LossSummary == nil { // the plan of an older release: its summary is derived from these
 		out.Losses, out.Problems, out.Optional = p.Losses, p.Problems, p.Optional
 	}

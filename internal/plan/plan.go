@@ -87,6 +87,8 @@ type Plan struct {
 	SchemaChanges []report.SchemaChange `json:"schema_changes_reverted,omitempty"`
 	// Counters names TiDB's id counters that may be below ids in the repaired data; nil: none.
 	Counters *restart.Counters `json:"counters,omitempty"`
+	// KeptCounters are the exception to the rewind. Plans of older releases lack them.
+	KeptCounters []KeptCounter `json:"kept_counters,omitempty"`
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
 	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.

@@ -57,7 +57,7 @@ var checks = map[string]Check{
 	report.AskDigests:              CheckDeleted, report.AskVersions: CheckDeleted,
 	string(report.AskSafePoint): CheckRewind,
 	report.AskPreview:           CheckRewind, string(report.AskSchema): CheckCounters,
-	string(report.AskEdges): CheckCounters,
+	string(report.AskEdges): CheckCounters, string(report.AskLaterCounters): CheckCounters,
 }
 
 // OpenChecks returns the checks whose answers can still change an action or the loss statement.

@@ -190,17 +190,16 @@ func TestCompleteSchemaCostsNothing(t *testing.T) {
 	}
 }
 
-// An import raises the counter of its table at its end. The rewind takes that back, and keeps the
-// rows, which have the time of its start.
+// An import raises the counter of its table only at its end. The rewind keeps the rows, which have
+// the time of its start.
 func TestRewindKeepsImportedIDs(t *testing.T) {
 	dir := fixtures.Dir(t, "tidb-tables")
 	const at = mvcc.TS(471397455505915905)
 	_, err := many.AddSST(disk, dir+"/data", 6, after(at, time.Minute).Time(),
 		[]report.Record{version(order(1_000_000), at-2, at-1)})
 	must(t, err)
-	out := tool(t, dir, 0, "reset", "--to-ts", at.String(), "--safe-point", "1", "--dry-run",
-		"data")
-	contains(t, out, "ALTER TABLE `shop`.`orders` AUTO_INCREMENT = 1000001;")
+	out := tool(t, dir, 0, rewindTo("reset", at, "data")...)
+	new(story).wantCounters(t, dir+"/data", map[string]string{"DB:110 TID:167": "1000000"})
 	if strings.Contains(out, "SEQUENCE") {
 		t.Error("a doubt about a sequence, although the schema is complete")
 	}

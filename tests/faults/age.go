@@ -38,6 +38,8 @@ type age struct {
 	valuesFirst bool
 	// counterSeed, unless 0, makes the first hot row a counter: see counter.go.
 	counterSeed uint64
+	// idSeed, unless 0, lets TiDB give out ids: see ids.go.
+	idSeed uint64
 	// hasFences: old versions get a gc_fence; see laterollback.go.
 	hasFences bool
 	// ddl is what has happened to the table of the first hot row.

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -149,6 +150,7 @@ type statement struct {
 		ToTS        mvcc.TS `json:"to_ts"`
 		Losses      *plan.Losses
 		Problems    []problem.Record
+		Counters    restart.Counters
 		Consistency struct {
 			report.Consistency
 			SetBy report.Lag `json:"set_by"` // zero without a lag
@@ -189,9 +191,10 @@ func (p *person) judgeResult() {
 	}
 	v.served, v.locks = rowsOf(records), prewritesOf(records)
 	v.judgeCertainty()
+	v.judgeCounters()
 	for _, row := range keysOf(p.life.history, v.served) {
 		want, got := p.life.history.at(row, v.at), v.served.at(row, mvcc.MaxTS)
-		if !v.isRight(row, want, got) {
+		if !v.isKeptCounter(row, want, got) && !v.isRight(row, want, got) {
 			v.judgeRow(row, want, got)
 		}
 	}

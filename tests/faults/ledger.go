@@ -51,17 +51,22 @@ func (l *life) chooseLedger() bool {
 }
 
 // defineLedgerTable returns the write of TiDB's schema for a table whose second column has a name.
-func defineLedgerTable(id int64, column string) rowWrite {
+func (l *life) defineLedgerTable(id int64, column string) rowWrite {
+	flags := 3 // NOT NULL, PRIMARY KEY
+	if l.allocates(id) {
+		flags |= 512 // AUTO_INCREMENT
+	}
 	return rowWrite{tableKey(id), fmt.Sprintf(`{"id":%d,"name":{"O":"t%[1]d"},"state":5,`+
 		`"pk_is_handle":true,"cols":[{"id":1,"name":{"O":"id"},"offset":0,"state":5,`+
-		`"type":{"Tp":8,"Flag":3,"Flen":20}},{"id":2,"name":{"O":%q},"offset":1,"state":5,`+
-		`"type":{"Tp":15,"Flen":2000,"Charset":"utf8mb4","Collate":"utf8mb4_bin"}}]}`, id, column)}
+		`"type":{"Tp":8,"Flag":%d,"Flen":20}},{"id":2,"name":{"O":%q},"offset":1,"state":5,`+
+		`"type":{"Tp":15,"Flen":2000,"Charset":"utf8mb4","Collate":"utf8mb4_bin"}}]}`, id, flags,
+		column)}
 }
 
 // renameColumn changes the schema of the last table, unless that is dropped.
 func (l *life) renameColumn() {
 	if table := l.ledger[len(l.ledger)-1]; table != l.dropped {
-		l.transact([]rowWrite{defineLedgerTable(table, "remark")})
+		l.transact([]rowWrite{l.defineLedgerTable(table, "remark")})
 	}
 }
 

@@ -43,6 +43,7 @@ type life struct {
 	logsProve prewrite
 	lull      *lull          // nil: the life ends without one
 	partial   *partialOutage // nil: all stores stop together
+	allocator *allocator     // nil: no ids are given out
 }
 
 // storeLife is all in which the lives of the stores differ.
@@ -91,6 +92,7 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 	}
 	drops := (oneIn(r, 3) || a.halfDestroyed) && a.ddl == noDDL
 	l.hasSchema = (drops || a.old || a.hasLedger) && l.createSchema()
+	l.createCounters()
 	if a.old {
 		l.raiseCounters()
 		l.writeLongValues()
@@ -100,6 +102,7 @@ func drawLife(t testing.TB, o *origin, a age, r *rand.Rand) *life {
 	steps := 8 + r.IntN(16)
 	for step := range steps {
 		l.transact(l.withOldRow(l.drawWrites()))
+		l.allocate()
 		if drops && l.hasSchema && step == steps/4 {
 			l.dropTable()
 		}

@@ -154,6 +154,7 @@ const (
 	ofAftermath
 	ofCounter
 	ofOldRows
+	ofIDs
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

@@ -28,6 +28,8 @@ var (
 		"the version of T is garbage, and the repair has warned of GC or of an old PD")
 	namedReturn = newExcuse("named-return",
 		"a deleted row is back, and the repair names its table or the time of lost writes")
+	namedCounter = newExcuse("named-counter",
+		"a store is damaged, and the repair names the counter as unchecked")
 	namedTear = newExcuse("named-tear",
 		"a transaction is partial, and the verdict on transactions names its table")
 	idleTable = newExcuse("idle-table",

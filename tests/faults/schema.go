@@ -55,7 +55,7 @@ func (l *life) createSchema() bool {
 			table, partitioning, strings.Join(indexes[id], ","))})
 	}
 	for _, id := range l.ledger {
-		writes = append(writes, defineLedgerTable(id, "note"))
+		writes = append(writes, l.defineLedgerTable(id, "note"))
 	}
 	if l.age.old || l.age.hasLastID || l.age.hasLedger {
 		writes = append(writes, lastIDWrite())
@@ -90,8 +90,8 @@ func (l *life) raiseCounters() {
 	}
 	counters := map[string]bool{}
 	for _, row := range keysOf(l.history) {
-		if id := describeRow(row).TableID; id != 0 && id != l.dropped {
-			counters[metaKey("DB:1", fmt.Sprint("TID:", id))] = true
+		if id := describeRow(row).TableID; id != 0 && id != l.dropped && !l.allocates(id) {
+			counters[counterKey("TID", id)] = true
 		}
 	}
 	var writes []rowWrite

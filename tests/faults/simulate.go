@@ -105,6 +105,8 @@ type Seeds struct {
 	Variant Variant
 	// Hot: one row has very many versions. See counter.go.
 	Hot bool
+	// IDs: TiDB gives out ids. See ids.go.
+	IDs bool
 	// Fence: old versions get a gc_fence. See laterollback.go.
 	Fence bool
 	// NoLull: no life ends with a lull, or with a quietEnd.
@@ -156,7 +158,7 @@ func (s Seeds) ageOf(seed uint64) age {
 		return age{}
 	}
 	a := drawAge(stream(seed, ofAge))
-	if s.NoDDL || s.Variant == reading {
+	if s.NoDDL || s.IDs || s.Variant == reading {
 		return a
 	}
 	return a.withDDL(stream(seed, ofDDL))
@@ -173,6 +175,9 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	a.hasFences = s.Fence
 	if s.Hot {
 		a.counterSeed = seed + 1
+	}
+	if s.IDs {
+		a.idSeed, a.hasLedger = seed+1, true
 	}
 	o := drawOutage(t, seed, a, from)
 	o.variant = s.Variant
@@ -212,6 +217,9 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 // String is the inverse of ParseSeeds.
 func (s Seeds) String() string {
 	text := fmt.Sprint(s.Variant, s.First)
+	if s.IDs {
+		text = idsPrefix + text
+	}
 	if s.Hot {
 		text = hotPrefix + text
 	}
@@ -242,7 +250,7 @@ func (s Seeds) String() string {
 
 // ParseSeeds reads "FIRST-LAST", "SEED", or "SEED/1,3" for a seed without its faults 1 and 3.
 // Before that may come, in this order: "large:", "young:" or "noddl:", "nolull:", "fence:", "hot:",
-// and a Variant.
+// "ids:", and a Variant.
 func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Large = strings.CutPrefix(text, largePrefix)
 	text, s.Young = strings.CutPrefix(text, youngPrefix)
@@ -252,6 +260,7 @@ func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.NoLull = strings.CutPrefix(text, noLullPrefix)
 	text, s.Fence = strings.CutPrefix(text, fencePrefix)
 	text, s.Hot = strings.CutPrefix(text, hotPrefix)
+	text, s.IDs = strings.CutPrefix(text, idsPrefix)
 	for _, v := range []Variant{pasting, badLinks, serving, weighing, flaky, reading, tired,
 		shared, quick} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
@@ -355,7 +364,7 @@ func reportFailure(t *testing.T, o *outage, run played, program Program) {
 	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Variant: o.variant,
 		NoLull: !o.life.endsWithLull(), Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL}
 	replayed.Hot, replayed.Large = o.life.age.counterSeed != 0, o.life.age.largeRows
-	replayed.Fence = o.life.age.hasFences
+	replayed.Fence, replayed.IDs = o.life.age.hasFences, o.life.age.idSeed != 0
 	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
 }
 

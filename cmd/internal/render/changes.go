@@ -100,6 +100,14 @@ func addKeptReplicas(d *term.Doc, rs []*plan.RegionPlan) {
 	}
 }
 
+// addKeptCounters adds the id counters that a rewind does not take back.
+func addKeptCounters(d *term.Doc, p *plan.Plan) {
+	if n := len(p.KeptCounters); n > 0 {
+		d.Item(term.Changed, "%s not rewound, so that TiDB reuses no id",
+			humanize.Count(n, "id counter", "id counters"))
+	}
+}
+
 // addLocks adds the locks that a rewind resolves.
 func addLocks(d *term.Doc, c *repair.Counts) {
 	if c != nil && c.LocksCommitted+c.LocksRemoved > 0 {

@@ -46,6 +46,7 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 		s.addDamage(problems.damage)
 		d := s.Section("Changes")
 		s.addChanges(d, p)
+		addKeptCounters(d, p)
 		addLocks(d, logicalCounts(sum.Loss))
 		addRestoredRecords(d, sum.Stores...)
 		if n := p.Summary.Healthy; n > 0 {

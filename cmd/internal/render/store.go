@@ -58,6 +58,7 @@ func (r CommandInfo) Apply(p *plan.Plan, res *agent.Result) *term.Doc {
 		s.addDamage(problems.damage)
 		var changes, checks term.Doc
 		s.addEdits(&changes, res.Lines, describeEdit)
+		addKeptCounters(&changes, p)
 		addLocks(&changes, logicalCounts(rewound))
 		addRestoredRecords(&changes, res)
 		s.addSection("Changes", &changes)

@@ -88,7 +88,7 @@ func (c *Cluster) Tables(ctx context.Context) (out []*Table, unread []string, er
 			c.statistics = t.Info
 		}
 		if q := t.Info.Sequence; q != nil {
-			rounds := counters[counter{"SequenceCycle", t.Info.ID}]
+			rounds := counters[counter{tidb.CycleCounter, t.Info.ID}]
 			q.Cycled = rounds != nil && *rounds > 0
 		}
 		for _, k := range countersOf(t.Info) {

@@ -22,9 +22,17 @@ const AskSchema Kind[SchemaQuery, Schema] = "schema"
 const AskPDSchema Kind[SchemaQuery, placement.Schema] = "pd-schema"
 
 // DefinitionKeys returns the keys that define all tables and databases, in order.
-func DefinitionKeys() []keyrange.Span {
-	return []keyrange.Span{keyrange.SpanOfUserKeys(tidb.TableRange()),
-		keyrange.SpanOfUserKeys(tidb.DatabaseRange())}
+func DefinitionKeys() []keyrange.Span { return DefinitionKeysIn(nil) }
+
+// DefinitionKeysIn is DefinitionKeys for the keyspace with a prefix.
+func DefinitionKeysIn(prefix []byte) []keyrange.Span {
+	return []keyrange.Span{SpanIn(prefix, tidb.TableRange), SpanIn(prefix, tidb.DatabaseRange)}
+}
+
+// SpanIn returns a range of user keys in the keyspace with a prefix.
+func SpanIn(prefix []byte, bounds func() (lower, upper []byte)) keyrange.Span {
+	lower, upper := bounds()
+	return keyrange.SpanOfUserKeys(slices.Concat(prefix, lower), slices.Concat(prefix, upper))
 }
 
 // SchemaQuery names a time, and the keys of the schema that one store keeps.
@@ -80,6 +88,8 @@ type SchemaTable struct {
 	ID   int64  `json:"id"`
 	DBID int64  `json:"db_id"`
 	Name string `json:"name"`
+	// FirstDBID is tidb.TableInfo.FirstDBID.
+	FirstDBID int64 `json:"first_db_id,omitempty"`
 	// DB and Counters are set by JoinSchemas.
 	DB       string    `json:"-"`
 	Counters []Counter `json:"-"`
@@ -123,10 +133,9 @@ type Counter struct {
 	DBID    int64  `json:"db_id"` // a table that was moved has its counters in its first database
 	TableID int64  `json:"table_id"`
 	Value   int64  `json:"value"`
-	// Written is the commit_ts of Value.
+	// Written is the commit_ts of Value, and Start its start_ts.
 	Written mvcc.TS `json:"written_ts,omitempty"`
-	// Later is the last value that the counter of a sequence has got after SchemaQuery.At, if any.
-	Later *int64 `json:"later_value,omitempty"`
+	Start   mvcc.TS `json:"start_ts,omitempty"`
 }
 
 // FullName returns the name with that of the database.

@@ -16,8 +16,7 @@ type Counters struct {
 	// that the repair cannot check. Both lists have the tables of users first.
 	Behind    []Counter `json:"behind,omitempty"`
 	Unchecked []Counter `json:"unchecked,omitempty"`
-	// Rewound are the sequences that have given out numbers after T. The rewind deletes the rows
-	// with these numbers, but cannot call them back from the world outside.
+	// Rewound is only in the plans of older releases, whose rewinds took these sequences back.
 	Rewound []Counter `json:"rewound,omitempty"`
 	// Unread is true if the repair cannot read NextGlobalID, from which TiDB takes the ids of
 	// databases, tables and DDL jobs. Its record is lost, or in a snapshot that is not applied yet.
@@ -41,7 +40,7 @@ type Counter struct {
 	Value   uint64 `json:"value,omitempty"`
 	Highest uint64 `json:"highest_id,omitempty"`
 	SQL     string `json:"sql,omitempty"`
-	// MayBeFurther: lost writes may have moved a Rewound sequence further than SQL does.
+	// MayBeFurther: lost writes may have moved a sequence of Rewound further than SQL does.
 	MayBeFurther bool `json:"may_be_further,omitempty"`
 }
 
@@ -105,7 +104,12 @@ func (c *Counters) Steps() (steps []Step) {
 		add(KindCounters, p)
 	}
 	if len(c.Rewound) > 0 {
-		add(KindAfter, c.sequenceStep())
+		p := Step{What: "advance the sequences, with a margin if commits are lost",
+			Why: "TiDB would repeat the numbers that it allocated after T"}
+		for _, x := range c.Rewound {
+			p.Commands = append(p.Commands, x.SQL)
+		}
+		add(KindAfter, p)
 	}
 	const how = ". SHOW TABLE t NEXT_ROW_ID shows a counter. ALTER TABLE t AUTO_INCREMENT = n " +
 		"or AUTO_RANDOM_BASE = n raises it, and SELECT SETVAL(s, n) raises a sequence"
@@ -123,19 +127,6 @@ func (c *Counters) Steps() (steps []Step) {
 			Why: "the repair may have lowered them, and cannot check them" + how})
 	}
 	return steps
-}
-
-// sequenceStep returns the step that moves the Rewound sequences on.
-func (c *Counters) sequenceStep() Step {
-	p := Step{What: "advance " + humanize.Plural(len(c.Rewound), "sequence", "sequences"),
-		Why: "TiDB would repeat the numbers that it allocated after T"}
-	for _, x := range c.Rewound {
-		p.Commands = append(p.Commands, x.SQL)
-		if x.MayBeFurther {
-			p.Warnings = []string{"lost commits may have taken more numbers: add a margin"}
-		}
-	}
-	return p
 }
 
 func (c *Counters) uncheckedNames() string {

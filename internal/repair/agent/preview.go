@@ -156,7 +156,7 @@ func (sc *storeChange) describeRewind(t, newest mvcc.TS) *Rewind {
 
 func keepsAllRecords(effect *rewrite.Effect) bool {
 	return len(effect.Locks.Lines) == 0 && effect.GCFencesCleared == 0 &&
-		effect.RawRemoved == 0 && effect.VersionsRemoved == 0
+		effect.RawRemoved == 0 && effect.VersionsRemoved == 0 && effect.Counters == nil
 }
 
 // servedSpans returns the keys whose rows this store counts for the loss that clients see. Each key

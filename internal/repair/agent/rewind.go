@@ -46,6 +46,7 @@ func (sc *storeChange) planRewind(ctx context.Context, o *Options) error {
 	if err != nil {
 		return err
 	}
+	sc.Change.Effect.Counters = sc.counterRecords()
 	// Remove the snapshots and import files from which TiKV could bring newer versions back.
 	files, fileProblems, err := rewrite.PendingFiles(sc.Store, opts.T)
 	if err != nil {

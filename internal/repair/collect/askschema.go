@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"strconv"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -17,8 +16,7 @@ var _ = define(report.AskSchema, (*collector).schemaAt)
 // schemaAt reads TiDB's databases, tables, id counters and open jobs as they were at q.At.
 func (c *collector) schemaAt(ctx context.Context, q report.SchemaQuery) (s report.Schema,
 	err error) {
-	var row *repairedRow
-	var written mvcc.TS // the commit of its version at q.At
+	var current version // of the row that schema is getting, at q.At
 	schema := catalog.Catalog{
 		OnTable: func(t catalog.Table) error {
 			table, err := schemaTable(t)
@@ -28,22 +26,18 @@ func (c *collector) schemaAt(ctx context.Context, q report.SchemaQuery) (s repor
 			return err
 		},
 		OnCounter: func(k catalog.Key, n int64) {
-			counter := report.Counter{Kind: k.Counter, DBID: k.DBID, TableID: k.TableID, Value: n,
-				Written: written}
-			if k.Counter == tidb.SequenceCounter {
-				counter.Later = lastNumberAfter(row, q.At)
-			}
-			s.Counters = append(s.Counters, counter)
+			s.Counters = append(s.Counters, report.Counter{Kind: k.Counter, DBID: k.DBID,
+				TableID: k.TableID, Value: n, Written: current.commit, Start: current.StartTS})
 		}}
 	s.Partial, err = c.eachRepairedRow(ctx, q.KeptRows, func(r *repairedRow) error {
-		row, written = r, 0
+		current = version{}
 		for _, v := range r.versions {
-			if v.commit <= q.At {
-				written = max(written, v.commit)
+			if current.commit < v.commit && v.commit <= q.At {
+				current = v
 			}
 		}
-		s.Written = max(s.Written, written)
-		k := catalog.ParseKey(r.user)
+		s.Written = max(s.Written, current.commit)
+		k := catalog.ParseKey(tidb.Bare(r.user))
 		if k.Kind == catalog.KindTable {
 			addFormerIDs(&s, k.TableID, r, q.At)
 		}
@@ -86,20 +80,6 @@ func addFormerIDs(s *report.Schema, table int64, r *repairedRow, at mvcc.TS) {
 	}
 }
 
-// lastNumberAfter returns the last number that a counter has got after a time, even if it was then
-// deleted; nil if there is none. A number always fits into its write record.
-func lastNumberAfter(r *repairedRow, ts mvcc.TS) *int64 {
-	for _, v := range r.versions {
-		if v.commit <= ts {
-			break
-		}
-		if n, err := strconv.ParseInt(string(v.ShortValue), 10, 64); err == nil {
-			return &n
-		}
-	}
-	return nil
-}
-
 // schemaTable decodes TiDB's description of a table.
 func schemaTable(definition catalog.Table) (report.SchemaTable, error) {
 	info, err := definition.Info()
@@ -109,7 +89,7 @@ func schemaTable(definition catalog.Table) (report.SchemaTable, error) {
 	t := report.SchemaTable{ID: info.ID, DBID: definition.DBID, Name: string(info.Name),
 		Public: info.State == tidb.Public, NoRows: !info.HasRows(),
 		Sequence: info.Sequence != nil, SequenceInfo: info.Sequence, MaxIndexID: info.MaxIndexID,
-		AutoIDs: info.AutoIDs()}
+		AutoIDs: info.AutoIDs(), FirstDBID: info.FirstDBID}
 	if tidb.IsJobTable(t.Name) {
 		t.Info = bytes.Clone(definition.JSON)
 	}

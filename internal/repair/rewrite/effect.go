@@ -26,6 +26,8 @@ type Effect struct {
 
 	// Locks is never nil. Its records are added like writeRecords and defaultRecords.
 	Locks *LockEdit
+	// Counters are write records that the caller adds. They replace all others with their keys.
+	Counters rocks.Spools
 
 	// writeRecords clear a gc_fence in an SST that is not rewritten: each is the old record without
 	// its gc_fence. defaultRecords delete default-CF rows. Both get new sequence numbers, so that

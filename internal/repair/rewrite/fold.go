@@ -75,6 +75,9 @@ func (p *draftWriter) fold(cf *rocks.CF, e *Effect, raft *rocks.Run) error {
 	p.seq = run.Number(p.seq)
 	run.Sort()
 	p.foldLog(cf, run)
+	if cf.Meta.Name == scan.CFWrite && e.Counters != nil { // the last SST has the newest records
+		large = append(large, e.Counters)
+	}
 	for _, s := range large {
 		p.foldSpools(cf, s)
 	}

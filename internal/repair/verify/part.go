@@ -17,7 +17,7 @@ import (
 // It returns a violation for each of these conditions that does not hold; Truth names the
 // condition:
 //   - The SSTs are intact, and TiKV would start every region. After a rewind, the wider checks of
-//     Rewind take the place of these two.
+//     Rewind take the place of these two, and the kept counters must have their values.
 //   - Each region with an action has the planned descriptor, raft state and apply state.
 //
 // tx is the repair, and tells which SSTs are new; nil if its backup is gone. broken are the regions
@@ -33,7 +33,10 @@ func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, violations...)
+		if out, err = checkCounters(s, p.KeptCounters); err != nil {
+			return nil, err
+		}
+		out = append(violations, out...)
 	} else {
 		for _, f := range commit.CheckSSTs(s, tx) {
 			out = append(out, Violation{Truth: "sound-version", CF: f.CF, Path: f.Path,

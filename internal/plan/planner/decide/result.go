@@ -90,6 +90,20 @@ func (res *Result) KeptRows(spans []keyrange.Span) (kept map[uint64]*report.Kept
 	return kept, complete
 }
 
+// LogsIn returns, by store id, the unapplied entries of all usable replicas with keys in spans. It
+// skips the packed regions, whose entries change nothing.
+func (res *Result) LogsIn(spans []keyrange.Span) map[uint64][]report.KeptLog {
+	logs := res.newKeptLogs()
+	for i := range res.Regions {
+		for _, p := range res.Regions[i].Peers {
+			if keyrange.Touches(spans, spanOf(p.Region)) && res.IsUsable(p) && !p.HasSnapshot() {
+				logs.add(p)
+			}
+		}
+	}
+	return logs.byStore
+}
+
 // WhyEndUnproven returns why the replica of the range x may lack the last log entries of its
 // region. The caller has found no proof that the replica is complete. The first cause that applies
 // counts.

@@ -2,9 +2,9 @@
 // whether transactions are whole, which keys have lost writes, and whether TiDB's jobs and ids are
 // in order.
 //
-// It runs when package decide has decided all changes, and cannot alter them. It only adds
-// problems, losses and questions to the diagnostics. It reads no store: a check finds nothing until
-// the planner runs again with the answers to its questions.
+// It runs when package decide has decided all changes of regions, and cannot alter them. It only
+// adds problems, losses, questions, and the counters that a rewind keeps. It reads no store: a
+// check finds nothing until the planner runs again with the answers to its questions.
 package lossanalysis
 
 import (
@@ -31,11 +31,12 @@ type Analysis struct {
 
 	// CheckTiDB sets these. All but the counters are zero for mend. late has the keys that were
 	// imported after T with older timestamps, so a rewind keeps them.
-	definitions *placement.Schema
-	jobs        jobsLeft
-	late        lateKeys
-	counters    *restart.Counters
-	counterLags decide.Lags
+	definitions  *placement.Schema
+	jobs         jobsLeft
+	late         lateKeys
+	counters     *restart.Counters
+	counterLags  decide.Lags
+	keptCounters []plan.KeptCounter
 
 	// JudgeTransactions sets these.
 	verdict *report.Consistency
@@ -62,6 +63,9 @@ func (la *Analysis) CheckTiDB() {
 	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
 	// replica with the counter lags, which matters for the verdict on whole transactions.
 	la.counters, la.counterLags = la.checkCounters(la.late)
+	if la.Rewinds() {
+		keepCounters(la)
+	}
 }
 
 // JudgeTransactions returns the verdict on transactions. It is nil for mend, because transactions
@@ -101,7 +105,7 @@ func (la *Analysis) CompleteProblems() {
 
 // Describe adds the findings to the plan of the result.
 func (la *Analysis) Describe(p *plan.Plan) {
-	p.Counters = la.counters
+	p.Counters, p.KeptCounters = la.counters, la.keptCounters
 	if la.Opt.Mend != nil {
 		return
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
+	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -42,12 +43,19 @@ type counterCheck struct {
 	schema   *report.Schema
 	ingested []keyrange.Span
 
+	// keepCounters sets these instead, to search the rows of any time. prefix is that of the
+	// keyspace. raised has the values that counters get. exhausted are the counters of which a
+	// later value would leave no id.
+	prefix    []byte
+	raised    map[counterID]int64
+	exhausted map[counterID]bool
+
 	// Counters and lags are the results of checkCounters. They grow as the answers are read.
 	restart.Counters
 	lags decide.Lags
 
 	// addTable fills the others. spans are the keys of the ids above the counters, and should have
-	// no rows. The first span is that of NextGlobalID.
+	// no rows. In checkIDs, the first span is that of NextGlobalID.
 	spans []keyrange.Span
 	// written has, for each span, the time of the last write of its counter. ALTER TABLE … FORCE
 	// can lower a counter below the ids of deleted rows. So only later deletions show a lag.
@@ -60,14 +68,15 @@ type counterCheck struct {
 type tableCounter struct {
 	tidb.AutoID
 	table *report.SchemaTable
-	// value is the highest id that the counter has given out. addTable sets all fields but hasMax.
+	// value is the highest id that the counter has given out.
 	value    uint64
 	written  mvcc.TS               // when the counter got its value
 	assigned *decide.AssignedRange // has the key that stores the counter
 	// counterCheck.spans[from:to] are the keys of the ids above value
 	from, to int
-	skipped  bool // not searched: no key begins with the id, or it needs too many spans
-	// hasMax: a row has the highest possible id. No statement raises a counter above it.
+	// skipped: no key begins with the id, it needs too many spans, or it is in a keyspace.
+	skipped bool
+	// hasMax: the highest possible id was given out. No statement raises a counter above it.
 	hasMax bool
 }
 
@@ -80,20 +89,15 @@ func (la *Analysis) checkCounters(late lateKeys) (*restart.Counters, decide.Lags
 	if len(la.Reports.Tables) == 0 || la.Alone() || la.Opt.NoCounters {
 		return nil, nil
 	}
-	mayBeBehind := !late.isEmpty() || la.doubtsCountersIn(keyrange.SchemaSpan)
-	if !mayBeBehind && !la.Rewinds() { // any rewind can take a sequence back
+	if late.isEmpty() && !la.doubtsCountersIn(keyrange.SchemaSpan) {
 		return nil, nil
 	}
-	needsAnswer := la.Opt.Consistent && mayBeBehind // it can move the T of --to-ts consistent
 	c := counterCheck{Analysis: la, ingested: late.ingested, lags: decide.Lags{},
-		schema: la.askSchema(la.LastTS(), needsAnswer)}
-	if c.schema != nil {
-		c.checkSequences()
+		schema: la.askSchema(la.LastTS(), la.Opt.Consistent)} // it can move the consistent T
+	if c.schema == nil || !c.checkIDs() {
+		return &restart.Counters{Unanswered: true}, c.lags
 	}
-	if mayBeBehind && (c.schema == nil || !c.checkIDs()) {
-		return &restart.Counters{Unanswered: true, Rewound: c.Rewound}, c.lags
-	}
-	if c.Holds() && len(c.Unchecked)+len(c.Rewound) == 0 {
+	if c.Holds() && len(c.Unchecked) == 0 {
 		return nil, c.lags
 	}
 	return &c.Counters, c.lags
@@ -105,14 +109,7 @@ func (c *counterCheck) checkIDs() (answered bool) {
 	// Collect the spans of the ids above each counter. They should have no rows.
 	c.spans = []keyrange.Span{keyrange.SpanOfUserKeys(tidb.TablesAbove(c.schema.NextGlobalID))}
 	c.written = []mvcc.TS{0} // no statement lowers NextGlobalID
-	// Users' tables come first, because maxCounterSeeks limits the number of spans.
-	for _, system := range []bool{false, true} {
-		for i := range c.schema.Tables {
-			if t := &c.schema.Tables[i]; t.Public && report.SystemDB(t.DB) == system {
-				c.addTable(t)
-			}
-		}
-	}
+	c.addTables()
 	// Ask the stores for the first and the last row of each span.
 	edges := c.seek(c.spans, c.written)
 	if edges == nil || !c.seekBelowMax(edges) {
@@ -123,11 +120,34 @@ func (c *counterCheck) checkIDs() (answered bool) {
 	return true
 }
 
+// addTables adds the doubtful counters. Users' tables come first, because maxCounterSeeks limits
+// the number of spans.
+func (c *counterCheck) addTables() {
+	for _, system := range []bool{false, true} {
+		for i := range c.schema.Tables {
+			switch t := &c.schema.Tables[i]; {
+			case !t.Public || report.SystemDB(t.DB) != system:
+			case t.Sequence:
+				c.addSequence(t)
+			default:
+				c.addTable(t)
+			}
+		}
+	}
+}
+
+// isKeeping tells whether the rows that a rewind deletes count, too.
+func (c *counterCheck) isKeeping() bool { return c.raised != nil }
+
 // seek returns the first and the last row of each span; nil if a store has not answered yet. A
 // deleted row of spans[i] counts, too, if it was deleted after written[i].
 func (c *counterCheck) seek(spans []keyrange.Span, written []mvcc.TS) []replicastate.Edges {
-	return c.AskEdges(c.notes, replicastate.Seek{At: c.LastTS(), Deleted: true},
-		spans, written, "whether rows have ids above TiDB's counters", c.Opt.Consistent)
+	seek := replicastate.Seek{At: c.LastTS(), Deleted: true}
+	if c.isKeeping() {
+		seek.At = mvcc.MaxTS
+	}
+	return c.AskEdges(c.notes, seek, spans, written, "whether rows have ids above TiDB's counters",
+		c.Opt.Consistent || c.isKeeping())
 }
 
 // seekBelowMax handles spans whose last row has the highest possible id. A counter at that id would
@@ -193,6 +213,27 @@ func (la *Analysis) doubtsCountersOf(x *decide.AssignedRange) bool {
 	return mayEndEarly || la.HasLogHoles(x.Replica) || la.HasGaps(x.Replica)
 }
 
+// mayLackLater tells whether the stores may lack a write to a counter that the rewind should keep.
+func (c *counterCheck) mayLackLater(x *decide.AssignedRange) bool {
+	return c.isKeeping() && (c.schema.Partial || c.CompleteUntil(x) != mvcc.MaxTS)
+}
+
+// useOfSequence is the restart.Counter.Use of a sequence.
+const useOfSequence = "SEQUENCE"
+
+// addSequence adds a sequence to Unchecked if it may lack a write. No search finds its numbers,
+// because they can be in any column. Writes after T count only if it was in use.
+func (c *counterCheck) addSequence(t *report.SchemaTable) {
+	a := tidb.AutoID{Counter: tidb.SequenceCounter}
+	x := c.RangeAt(slices.Concat(c.prefix, a.Key(t.DBID, t.ID)))
+	_, isRaised := c.raised[counterID{t.ID, a.Counter}]
+	inUse := isRaised || storedCounter(t, a.Counter, t.DBID).Written >=
+		recoverypoint.Before(c.LastTS(), recoverypoint.Reach)
+	if c.doubtsCountersOf(x) || inUse && c.mayLackLater(x) {
+		c.Unchecked = append(c.Unchecked, restart.Counter{Table: t.FullName(), Use: useOfSequence})
+	}
+}
+
 // addTable adds the keys of a table that have ids above its counters.
 func (c *counterCheck) addTable(t *report.SchemaTable) {
 	// An import raises the counters after its ingests. A rewind can undo that, and keep the rows.
@@ -209,9 +250,12 @@ func (c *counterCheck) addTable(t *report.SchemaTable) {
 					stored.DBID
 			}
 		}
+		id := counterID{t.ID, autoID.Counter}
+		counter.value, counter.hasMax = max(counter.value, uint64(c.raised[id])), c.exhausted[id]
 		// Without an import, a counter is right if the range that stores it lacks no write.
-		counter.assigned = c.RangeAt(autoID.Key(db, t.ID))
-		if !imported && !c.doubtsCountersOf(counter.assigned) {
+		counter.assigned = c.RangeAt(slices.Concat(c.prefix, autoID.Key(db, t.ID)))
+		if !imported && !counter.hasMax && !c.doubtsCountersOf(counter.assigned) &&
+			!c.mayLackLater(counter.assigned) {
 			continue
 		}
 		// Add one span for each shard of each partition. A global index has the id of the table.
@@ -220,7 +264,8 @@ func (c *counterCheck) addTable(t *report.SchemaTable) {
 			ids = []int64{t.ID}
 		}
 		seeks := len(ids) << autoID.ShardBits
-		counter.skipped = autoID.Unordered || len(c.spans)+seeks > limits.Of(maxCounterSeeks)
+		counter.skipped = autoID.Unordered || len(c.prefix) > 0 ||
+			len(c.spans)+seeks > limits.Of(maxCounterSeeks)
 		if counter.skipped {
 			ids = nil
 		}
@@ -304,15 +349,7 @@ func (c *counterCheck) checkTables(edges []replicastate.Edges) {
 	}
 	at := map[shared]int{} // in Behind
 	for _, x := range c.tables {
-		found := restart.Counter{Table: x.table.FullName(), Use: x.Use, Value: x.value}
-		unsure := x.skipped
-		for _, e := range edges[x.from:x.to] {
-			found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
-			c.noteLag(x.assigned, c.latestRaiseTS(e))
-		}
-		if unsure || x.hasMax {
-			c.Unchecked = append(c.Unchecked, found)
-		}
+		found := c.findHighest(x, edges)
 		if found.Highest == 0 {
 			continue
 		}
@@ -326,6 +363,21 @@ func (c *counterCheck) checkTables(edges []replicastate.Edges) {
 			c.Behind[i] = found
 		}
 	}
+}
+
+// findHighest returns a counter with the highest id above it, if any. It adds the counter to
+// Unchecked if there may be a higher one.
+func (c *counterCheck) findHighest(x tableCounter, edges []replicastate.Edges) restart.Counter {
+	found := restart.Counter{Table: x.table.FullName(), Use: x.Use, Value: x.value}
+	unsure := x.skipped
+	for _, e := range edges[x.from:x.to] {
+		found.Highest, unsure = max(found.Highest, x.Of(e.Last.Key)), unsure || e.Unsure
+		c.noteLag(x.assigned, c.latestRaiseTS(e))
+	}
+	if unsure || x.hasMax {
+		c.Unchecked = append(c.Unchecked, found)
+	}
+	return found
 }
 
 // latestRaiseTS returns a time by which TiDB must have raised a counter; 0 if none is known. e has
@@ -348,7 +400,8 @@ func (c *counterCheck) latestRaiseTS(e replicastate.Edges) (ts mvcc.TS) {
 // explanation: the schema is damaged (Partial), or x lacks no write, so that the rows were
 // ingested.
 func (c *counterCheck) noteLag(x *decide.AssignedRange, ts mvcc.TS) {
-	if ts != 0 && c.Opt.Mend == nil && !c.schema.Partial && c.doubtsCountersOf(x) {
+	if ts != 0 && c.Opt.Mend == nil && !c.isKeeping() && !c.schema.Partial &&
+		c.doubtsCountersOf(x) {
 		c.lags.Add(x, ts)
 	}
 }

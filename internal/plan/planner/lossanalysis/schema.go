@@ -22,11 +22,16 @@ func (la *Analysis) askSchema(at mvcc.TS, needed bool) *report.Schema {
 	if len(la.Reports.Tables) == 0 {
 		return nil
 	}
-	if s := la.schemas[at]; s != nil {
-		return s
+	if la.schemas[at] == nil {
+		la.schemas[at] = askSchemaIn(la, nil, at, needed)
 	}
+	return la.schemas[at]
+}
+
+// askSchemaIn is askSchema for the keyspace with a prefix.
+func askSchemaIn(la *Analysis, prefix []byte, at mvcc.TS, needed bool) *report.Schema {
 	// These are TiDB's meta keys, not the rows of the tables.
-	spans := append(report.DefinitionKeys(), keyrange.SpanOfUserKeys(tidb.GlobalIDRange()))
+	spans := append(report.DefinitionKeysIn(prefix), report.SpanIn(prefix, tidb.GlobalIDRange))
 	parts, complete, answered := askKept(la, report.AskSchema, spans, needed, "TiDB's schema",
 		func(rows report.KeptRows) report.SchemaQuery {
 			return report.SchemaQuery{At: at, KeptRows: rows}
@@ -36,7 +41,6 @@ func (la *Analysis) askSchema(at mvcc.TS, needed bool) *report.Schema {
 	}
 	s := report.JoinSchemas(parts)
 	s.Partial = s.Partial || !complete
-	la.schemas[at] = s
 	return s
 }
 
