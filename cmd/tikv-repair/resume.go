@@ -12,12 +12,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/compat"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
+	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 )
 
 func (a *app) resumeCmd() *cobra.Command {
@@ -128,7 +130,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		}
 		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), agent.PlanFile{Plan: p.Header()})
 	}
-	o.Gate = a.newGate(*listFlag(cmd, "force"))
+	o.Gate, o.SaveRows = a.newGate(*listFlag(cmd, "force")), a.saveRowsInService
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumeDoc(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
@@ -178,6 +180,12 @@ func resumeDoc(r *resume.Result) *term.Doc {
 	default:
 		d.Result(term.OK, "Done: all regions have a leader.")
 	}
+	for _, s := range r.Steps {
+		if s.Rewind != nil && !s.SavesRows {
+			d.Line("The deleted rows are saved in %s", s.Rewind.File)
+			d.Gap()
+		}
+	}
 	if len(r.Left) > 0 {
 		d.Title("Left for you:")
 		d.Append(render.RestartDoc(r.Left))
@@ -199,6 +207,22 @@ func resumeDoc(r *resume.Result) *term.Doc {
 		d.Line("PD's original settings are restored.")
 	}
 	return d
+}
+
+// saveRowsInService implements resume.Options.SaveRows. It connects anew, because the links may
+// have been idle for hours, or lead to helper pods that are gone.
+func (a *app) saveRowsInService(ctx context.Context, dirs []string,
+	o saverows.Options) (*saverows.Result, error) {
+	err := a.Disconnect()
+	if a.deployed != nil && err == nil {
+		if d, ok := a.deployed.Deployment.(deploy.Refresher); ok {
+			err = d.Refresh(ctx)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return a.SaveRows(ctx, dirs, o)
 }
 
 // newGate returns the check before the start of stores. forced are the values of --force.

@@ -23,6 +23,9 @@ import (
 // is nil if the store tells no address that is valid there.
 var AskPDOfStore = rpc.New("deploy/pd-of-store", Dir.askOwnPD)
 
+// AskHoldOfStore is pdclient.Client.AskHold on the same way.
+var AskHoldOfStore = rpc.New("deploy/hold-of-store", Dir.askOwnHold)
+
 // runningConfig is the part of last_tikv.toml that leads to PD.
 type runningConfig struct {
 	Storage struct {
@@ -36,40 +39,73 @@ type runningConfig struct {
 	}
 }
 
-func (d Dir) askOwnPD(ctx context.Context, _ rpc.Empty) (*pd.Evidence, error) {
+// listOwnMembers returns the ways to the members of the store's PD.
+func (d Dir) listOwnMembers() (ways []pdclient.Options) {
 	var config runningConfig
 	text, err := fsys.ReadFile(d.FS, d.FS.PathJoin(d.Path, engine.LastConfig), engine.MaxConfig)
 	// With another data directory, the file is that of a copy's original, or TiKV runs in a
 	// container, whose addresses mean something else here.
 	if err != nil || toml.Unmarshal(text, &config) != nil ||
 		!fsys.SameDir(d.FS, config.Storage.DataDir, d.Path) {
-		return nil, nil
+		return nil
 	}
-	var failures []error
 	for _, address := range config.PD.Endpoints {
-		answer, err := d.askMemberAt(ctx, address, config)
+		// TiKV ignores the scheme of an address, and uses TLS if it has certificates.
+		address = strings.TrimPrefix(strings.TrimPrefix(address, "http://"), "https://")
+		tls := config.Security
+		if tls.CACert != "" {
+			address = "https://" + address
+		}
+		ways = append(ways,
+			pdclient.Options{URL: address, CACert: tls.CACert, Cert: tls.Cert, Key: tls.Key})
+	}
+	return ways
+}
+
+func (d Dir) askOwnPD(ctx context.Context, _ rpc.Empty) (*pd.Evidence, error) {
+	return askAny(ctx, d.FS, d.listOwnMembers(), (*pdclient.Client).Evidence)
+}
+
+func (d Dir) askOwnHold(ctx context.Context, q pdclient.HoldQuery) (int64, error) {
+	return AskHoldAt(ctx, d.FS, q, d.listOwnMembers()...)
+}
+
+// AskHold is pdclient.Client.AskHold for the PD of a deployment.
+func (c *Cluster) AskHold(ctx context.Context, q pdclient.HoldQuery) (int64, error) {
+	if live, _ := c.AskPDNow(ctx); live == nil {
+		return 0, errors.New("no member answers")
+	}
+	way, err := c.ReachPD(ctx, c.liveMember.Advertised)
+	if err != nil {
+		return 0, err
+	}
+	return AskHoldAt(ctx, c.env.FS, q, way)
+}
+
+// AskHoldAt is pdclient.Client.AskHold for the first member that answers.
+func AskHoldAt(ctx context.Context, fs fsys.FS, q pdclient.HoldQuery,
+	ways ...pdclient.Options) (int64, error) {
+	if len(ways) == 0 {
+		return 0, errors.New("its address is unknown")
+	}
+	return askAny(ctx, fs, ways,
+		func(c *pdclient.Client, ctx context.Context) (int64, error) { return c.AskHold(ctx, q) })
+}
+
+// askAny returns the first answer of some members; the zero value if there are none.
+func askAny[T any](ctx context.Context, fs fsys.FS, ways []pdclient.Options,
+	ask func(*pdclient.Client, context.Context) (T, error)) (answer T, failures error) {
+	for _, way := range ways {
+		client, err := pdclient.New(fs, way)
+		if err == nil {
+			ctx, cancel := context.WithTimeout(ctx, deploy.PDPatience)
+			answer, err = ask(client, ctx)
+			cancel()
+		}
 		if err == nil {
 			return answer, nil
 		}
-		failures = append(failures, err)
+		failures = errors.Join(failures, err)
 	}
-	return nil, errors.Join(failures...)
-}
-
-func (d Dir) askMemberAt(ctx context.Context, address string,
-	config runningConfig) (*pd.Evidence, error) {
-	// TiKV ignores the scheme of an address, and uses TLS if it has certificates.
-	address = strings.TrimPrefix(strings.TrimPrefix(address, "http://"), "https://")
-	tls := config.Security
-	if tls.CACert != "" {
-		address = "https://" + address
-	}
-	client, err := pdclient.New(d.FS,
-		pdclient.Options{URL: address, CACert: tls.CACert, Cert: tls.Cert, Key: tls.Key})
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, deploy.PDPatience)
-	defer cancel()
-	return client.Evidence(ctx)
+	return answer, failures
 }

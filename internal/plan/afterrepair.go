@@ -32,8 +32,9 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 		work := *a
 		work.RemovePeers, work.Counters = withPeerIDs(p, a.RemovePeers), p.Counters
 		work.OpenJobs, work.DeletedRows = p.OpenJobs, p.DeletedRows
-		if work.OwesRows = p.RowsNote != nil && p.OwesRows(); work.OwesRows {
+		if p.RowsNote != nil && p.OwesRows() {
 			work.DeletedRows = DefaultRowsFile(p.ToTS)
+			work.Unsaved = &restart.Rewind{RepairID: p.PlanID, T: p.ToTS, File: work.DeletedRows}
 		}
 		if c := p.Verdict(); c != nil && !c.Unanswered && !c.OldVersion {
 			work.InDoubt = new(c.InDoubt())

@@ -43,6 +43,9 @@ func (p *person) saveLater(end screen) (file []byte) {
 	if p.undamaged() && bytes.Contains(file, []byte(`"disputed":true`)) {
 		p.find(falseAlarm, "without a fault, a line of the deleted rows is disputed")
 	}
+	if s.status == 0 {
+		p.resumeAndCollect(file, name)
+	}
 	if name == nil {
 		return file
 	}

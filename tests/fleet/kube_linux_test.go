@@ -88,6 +88,8 @@ func TestKubernetes(t *testing.T) {
 		{"tainted and lost 1", one, taintedStoreIsDeclaredLost},
 		{"tainted and lost 2", two, taintedStoreIsDeclaredLost},
 		{"log backup", one, logBackupHasAnObject},
+		{"rows saved", one, resumeSavesTheRows},
+		{"rows unsaved", one, gcWaitsForDeletedRows},
 		{"lost TiDB", spread, onlyTiDBIsLost},
 		{"silent kubelet", one, kubeletIsSilent},
 		{"listener", one, lostStoreListens},

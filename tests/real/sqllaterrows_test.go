@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -37,9 +38,10 @@ path = %q
 `, key))
 }
 
-// saveRowsLater reverts a bad release that is too large for a file at once. The cluster then
-// serves, compacts, and moves all regions. Only then does deleted-rows run, beside the servers. Its
-// file must have each acknowledged transfer, and lead from the rows at T to those at the end.
+// saveRowsLater reverts a bad release that is too large for a file at once. resume writes that
+// file, unless the stores are encrypted. The cluster then serves, collects garbage as far as PD
+// allows, compacts, and moves all regions. Only then does deleted-rows run for encrypted stores.
+// The file must have each acknowledged transfer, and lead from the rows at T to those at the end.
 func saveRowsLater(t *testing.T, tikv string) *sqlBank {
 	c := newTiDB(t, layout{zones: "a b c d", home: []int{0, 1, 2}, tikv: tikv}, 1000)
 	// One row of 16 has a long value, in the default column family or in a blob file.
@@ -89,16 +91,37 @@ func saveRowsLater(t *testing.T, tikv string) *sqlBank {
 		t.Fatal("the rewind has waited for", p.DeletedRows)
 	}
 
+	name, isEncrypted := plan.DefaultRowsFile(to), strings.Contains(tikv, "encryption")
+	if _, err := os.Stat(c.path(name)); (err != nil) != isEncrypted {
+		t.Fatal("the file of resume:", err)
+	}
+
 	rewrite(6)
+	safePoint := c.askForGC()
+	if (safePoint == to) != isEncrypted {
+		t.Errorf("PD lets GC advance to %d, and T is %d", safePoint, to)
+	}
+	client := c.connect()
+	defer client.Close()
+	c.collectUpTo(client, uint64(safePoint))
 	c.compact(c.all()...)
 	c.stopBalancing()
 	c.movePeers(func(region) []uint64 { return c.ids(1, 2, 3) })
 	c.compact(c.all()...)
-	c.run(1, append([]string{"discard", "--yes"}, c.dirs()...)...)
-	c.run(0, append([]string{"deleted-rows", "-o", "later.jsonl"}, c.dirs()...)...)
+	if isEncrypted {
+		if status := c.run(0, append([]string{"status"}, c.dirs()...)...); !strings.Contains(status,
+			"GC waits until") {
+			t.Error("status names no deadline")
+		}
+		c.run(1, append([]string{"discard", "--yes"}, c.dirs()...)...)
+		c.run(0, append([]string{"deleted-rows"}, c.dirs()...)...)
+	}
+	if services := c.listServicesBefore(c.now()); services != nil {
+		t.Error("GC still waits for", services)
+	}
 	c.run(0, append([]string{"discard", "--yes"}, c.dirs()...)...)
 
-	file, err := os.ReadFile(c.path("later.jsonl"))
+	file, err := os.ReadFile(c.path(name))
 	check(t, err)
 	books, transfers := maps.Clone(atT), map[mvcc.TS]bool{}
 	for _, text := range slices.Backward(slices.Collect(bytes.Lines(file))) { // the oldest first

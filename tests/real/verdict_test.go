@@ -219,7 +219,13 @@ func (c *cluster) raiseSafePoint(client *txnkv.Client) {
 	c.Helper()
 	safePoint, err := client.GetTimestamp(c.Context())
 	check(c.T, err)
-	_, err = client.GC(c.Context(), safePoint)
+	c.collectUpTo(client, safePoint)
+}
+
+// collectUpTo is raiseSafePoint for a given safe point.
+func (c *cluster) collectUpTo(client *txnkv.Client, safePoint uint64) {
+	c.Helper()
+	_, err := client.GC(c.Context(), safePoint)
 	check(c.T, err)
 	gauge := regexp.MustCompile(`(?m)^tikv_gcworker_autogc_safe_point (\S+)`)
 	for _, i := range c.all() {

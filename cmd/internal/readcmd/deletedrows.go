@@ -1,6 +1,7 @@
 package readcmd
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -22,8 +23,7 @@ func (a *App) DeletedRowsCmd() *cobra.Command {
 	var file string
 	cmd := term.Command("deleted-rows", func(cmd *cobra.Command, args []string) (err error) {
 		ctx := cmd.Context()
-		o := saverows.Options{Threads: a.Threads, Memory: int64(a.Memory),
-			File: deletedrows.Options{FS: a.FS, Dirs: a.OutputDirs, Flag: "-o"}}
+		var o saverows.Options
 		if file == "-" {
 			return term.Usagef("-o cannot write to standard output: specify a file")
 		}
@@ -32,23 +32,15 @@ func (a *App) DeletedRowsCmd() *cobra.Command {
 				return err
 			}
 		}
-		dirs, pdDirs := a.splitReadDirs(args)
-		o.AskPD = func(c *cluster.Cluster) (export.SafePoint, error) {
-			return a.findSafePoint(ctx, c, dirs, pdDirs)
-		}
-		places, err := a.reachSorted(dirs)
-		if err != nil {
-			return err
-		}
-		a.Track(places)
-		stores := a.AtAll(places)
-		defer closeLocal(stores)
-		r, err := saverows.Save(ctx, stores, o)
+		r, err := a.SaveRows(ctx, args, o)
 		if mixed, ok := errors.AsType[*saverows.MixedError](err); ok {
 			return recommend.RefuseMixed(cmd.Name(), mixed.State)
 		}
 		if err != nil {
 			return err
+		}
+		if r.Err() == nil {
+			a.ReleaseGC(ctx, args, r.RepairID)
 		}
 		return errors.Join(a.OutputDoc(r, savedRowsDoc(r)), r.Err(), r.RawErr())
 	})
@@ -56,6 +48,27 @@ func (a *App) DeletedRowsCmd() *cobra.Command {
 		"`file` for the rows (default deleted-rows-T.jsonl)")
 	a.StoreFlags(cmd.Flags())
 	return cmd
+}
+
+// SaveRows calls saverows.Save for the stores among args. It completes o with the flags of the run.
+func (a *App) SaveRows(ctx context.Context, args []string, o saverows.Options) (*saverows.Result,
+	error) {
+	o.Threads, o.Memory = a.Threads, int64(a.Memory)
+	o.File = deletedrows.Options{FS: a.FS, File: o.File.File, Dirs: a.OutputDirs, Flag: "-o"}
+	dirs, pdDirs := a.splitReadDirs(args)
+	if o.AskPD == nil {
+		o.AskPD = func(c *cluster.Cluster) (export.SafePoint, error) {
+			return a.findSafePoint(ctx, c, dirs, pdDirs)
+		}
+	}
+	places, err := a.reachSorted(dirs)
+	if err != nil {
+		return nil, err
+	}
+	a.Track(places)
+	stores := a.AtAll(places)
+	defer closeLocal(stores)
+	return saverows.Save(ctx, stores, o)
 }
 
 func savedRowsDoc(r *saverows.Result) *term.Doc {

@@ -49,7 +49,11 @@ func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, dirs []string
 				"--deleted-rows none.", humanize.RoughDuration(e.Takes), size(e.Bytes))
 		}
 	case r.IsLater():
-		d.Line("The deleted rows stay in the undo files, because %s.", r.Why())
+		then := "resume saves them"
+		if r.NotSaved == deletedrows.Encrypted {
+			then = "After resume, GC waits a day for them"
+		}
+		d.Line("The deleted rows stay in the undo files, because %s. %s.", r.Why(), then)
 		AddSaveRows(d, dirs)
 	default:
 		d.Line("The deleted rows are not saved: %s.", r.Why())
@@ -68,7 +72,7 @@ func AddSaveRows(d *term.Doc, dirs []string) {
 	if len(dirs) == 0 {
 		command = hint.Say("`deleted-rows DIR…`")
 	}
-	d.Line("To save them before discard, also while TiKV runs: %s", command)
+	d.Line("To save them yourself, also while TiKV runs: %s", command)
 }
 
 // RewoundTables returns the tables that lose versions: those of users first, and then by their

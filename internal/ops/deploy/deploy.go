@@ -120,6 +120,12 @@ type BackupOwner interface {
 	PauseLogBackups(ctx context.Context, tasks []string) error
 }
 
+// Refresher is a Deployment whose routes depend on which servers run.
+type Refresher interface {
+	// Refresh lets Route know the servers that have started during this run.
+	Refresh(ctx context.Context) error
+}
+
 // LostServer is a server whose old data the cluster no longer wants.
 type LostServer struct {
 	Node

@@ -118,6 +118,9 @@ func (c *cluster) startPods(ctx context.Context, released, wanted deploy.Nodes) 
 	return c.handOverNodes(ctx, wanted)
 }
 
+// Refresh implements deploy.Refresher: a pod that runs needs no helper.
+func (c *cluster) Refresh(ctx context.Context) error { return c.readPods(ctx) }
+
 func (c *cluster) CheckStart() error { return nil }
 
 // StopClients has nothing to do: the hold has stopped them.

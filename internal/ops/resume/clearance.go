@@ -146,7 +146,7 @@ func (r *run) clearStart(ctx context.Context) error {
 	}
 	cleared, err := r.Gate.Clear(ctx, s)
 	if err == nil {
-		r.clearance = &cleared
+		r.clearance, r.clearedDirs = &cleared, s.Dirs
 	}
 	return err
 }

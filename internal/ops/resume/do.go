@@ -30,13 +30,17 @@ func (r *run) doSteps(ctx context.Context) error {
 		return err
 	}
 	r.begun = true
+	if err := r.holdGC(ctx); err != nil {
+		return adviseRerun(err)
+	}
 	if !r.Launcher.holds() { // on Kubernetes, the deployment keeps the state
 		r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)
 	}
 	for r.saved.Done < len(r.saved.Steps) {
 		s := r.saved.Steps[r.saved.Done]
 		switch {
-		case s.Automatic(), s.Kind == restart.KindIsolate, s.Kind == restart.KindStopFeeds:
+		case s.Automatic(), s.SavesRows, s.Kind == restart.KindIsolate,
+			s.Kind == restart.KindStopFeeds:
 			r.Say("%s", s.What)
 		case s.Kind == "", s.Kind == restart.KindJob: // a step for the operator
 			r.Say("manual step: %s: %s", s.What,
@@ -88,6 +92,8 @@ func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 		return r.pd.Isolate(ctx, r.saved.ClusterID)
 	case restart.KindStopFeeds:
 		return r.pauseFeeds(ctx, s)
+	case restart.KindSaveRows:
+		return r.saveRows(ctx, &r.saved.Steps[r.saved.Done])
 	case restart.KindRestore:
 		return r.restoreReplicas(ctx, s)
 	case restart.KindAnyLabels:

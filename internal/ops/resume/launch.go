@@ -204,7 +204,9 @@ func (r *run) steps(input restart.Input) []restart.Step {
 	}
 	input.Tools = r.findTools()
 	return slices.DeleteFunc(restart.Steps(input),
-		func(s restart.Step) bool { return r.onlyPD != nil && s.Discards })
+		func(s restart.Step) bool {
+			return r.onlyPD != nil && s.Discards || s.Kind == restart.KindHoldGC
+		})
 }
 
 // startsTiDB tells whether the Launcher needs a step for TiDB. On Kubernetes (Holds), it does only

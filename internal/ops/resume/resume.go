@@ -25,6 +25,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
@@ -68,6 +69,8 @@ type Options struct {
 	// Launcher starts the servers through tiup or Kubernetes. It is nil if the operator starts
 	// them.
 	Launcher *Launcher
+	// SaveRows writes a deleted-rows file while TiKV runs on dirs.
+	SaveRows func(ctx context.Context, dirs []string, o saverows.Options) (*saverows.Result, error)
 	// Tools says how a deployment runs br and curl; nil without one.
 	Tools func() restart.Tools
 	// AdaptCurl rewrites commands in place, so that they reach the PD of a deployment; it may be
@@ -134,8 +137,11 @@ type run struct {
 	// confirmed is set by launch when the operator has said yes before the start of PD. The run
 	// does not ask again.
 	confirmed bool
-	// clearance is set by clearStart.
-	clearance *Clearance
+	// clearStart sets clearance, and the directories that it is for.
+	clearance   *Clearance
+	clearedDirs []string
+	// heldUntil is set by holdGC, in RFC 3339.
+	heldUntil string
 	// onlyPD stands in for a plan if PD needs a revival, and the stores needed no repair. launch
 	// sets it.
 	onlyPD *plan.Plan
@@ -222,6 +228,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.ClusterState)
 	r.outlineOfPlan = nil
 	r.upgradeSteps(live)
 	r.addStartOfTiDB()
+	r.updateRowSteps()
 	if r.clearance != nil && r.saved.Finished == "" { // a continued run may have accepted more
 		r.saved.Loss = r.saved.Loss.Accept(r.clearance.Accepted...)
 	}
@@ -253,7 +260,7 @@ func (r *run) confirmAndDoSteps(ctx context.Context, live *pdstate.ClusterState)
 	}
 	r.res.Changed = r.findChangedSettings(ctx)
 	progress.Unwind(r.fs) // all is done: a late interrupt must not cost the closing steps
-	r.res.Left = slices.Concat(r.unmetWaits, r.saved.stepsForPeople())
+	r.res.Steps, r.res.Left = r.saved.Steps, slices.Concat(r.unmetWaits, r.saved.stepsForPeople())
 	return r.res, nil
 }
 

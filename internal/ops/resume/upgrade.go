@@ -27,6 +27,10 @@ func (m *savedState) upgrade() {
 		if s.Run == nil && s.Discards {
 			s.Run = m.Discard
 		}
+		if s.SavesRows && s.Rewind == nil && m.Loss != nil && m.Loss.Deleted != nil {
+			s.Rewind = &restart.Rewind{RepairID: m.PlanID, T: m.Loss.Deleted.T,
+				File: plan.DefaultRowsFile(m.Loss.Deleted.T)}
+		}
 		// A finished run has paused no feeds, and has left that to people.
 		if m.Finished != "" && !m.PausesFeeds &&
 			(len(s.Feeds) > 0 || isForPeople(*s) && isOlderFeedStep(*s)) {

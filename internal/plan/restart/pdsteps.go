@@ -66,6 +66,8 @@ type Input struct {
 	// PlanID is the id of the repair. Backups are the directories with its backups; none: unknown.
 	PlanID  string   `json:"plan_id,omitempty"`
 	Backups []string `json:"backups,omitempty"`
+	// RewoundStores are Backups without the directories of PD.
+	RewoundStores []string `json:"-"`
 	// MaxID and MaxTS come from the plan of the repair.
 	MaxID pdstate.IDFound `json:"max_id,omitzero"`
 	MaxTS pdstate.TSFound `json:"max_ts,omitzero"`
@@ -107,8 +109,8 @@ type AfterRepair struct {
 	// OpenJobs and the path of the deleted-rows file come from the plan, too.
 	OpenJobs    []OpenJob `json:"-"`
 	DeletedRows string    `json:"-"`
-	// OwesRows: that file is yet to be written, by the command deleted-rows.
-	OwesRows bool `json:"-"`
+	// Unsaved is set if that file is yet to be written.
+	Unsaved *Rewind `json:"-"`
 	// InDoubt are the tables that the verdict on transactions names; nil without a verdict.
 	InDoubt *[]int64 `json:"-"`
 }
@@ -135,7 +137,6 @@ func (s *stepBuilder) addAll() {
 		s.addStartTiKV()
 		lossSteps{s}.addFollowUpsAtStartOfTiDB()
 		s.addRemovePeers()
-		s.addSaveRows()
 		lossSteps{s}.addFollowUpsInService()
 		s.addClosingSteps()
 		return
@@ -167,14 +168,15 @@ func (s *stepBuilder) addAll() {
 	s.addRefuseLostStores()
 	feedSteps{s}.addPauseFeeds()
 	lossSteps{s}.addFollowUpsBeforeTiKV()
+	s.addHoldGC()
 	s.addStartTiKV()
 	s.addStartClients()
 	s.addAcceptAnyLabels()
+	s.addSaveRows()
 	s.addCompleteReplicas()
 	s.addRemovePeers()
 	s.addRestoreReplicas()
 	s.addResumeSchedulers()
-	s.addSaveRows()
 	lossSteps{s}.addFollowUpsInService()
 	if !in.Loss.ForbidsTiDB() { // these steps need SQL
 		s.steps = append(s.steps, laterForSchema...)

@@ -37,8 +37,9 @@ type Step struct {
 	Undo []pdstate.Request `json:"undo_requests,omitempty"`
 	// Discards: the step deletes the backups of the repair.
 	Discards bool `json:"discards,omitempty"`
-	// SavesRows: the step writes the deleted-rows file.
-	SavesRows bool `json:"saves_rows,omitempty"`
+	// SavesRows: the step is yet to write the deleted-rows file of Rewind.
+	SavesRows bool    `json:"saves_rows,omitempty"`
+	Rewind    *Rewind `json:"rewind,omitempty"`
 	// Reread is set if the step makes up for --quick.
 	Reread *Reread `json:"reread,omitempty"`
 	// NeedsClients: people can do the step only when TiFlash and TiCDC run again.
@@ -109,6 +110,10 @@ const (
 	KindStart Kind = "start"
 	// KindStartClients starts TiDB, or lets people start it.
 	KindStartClients Kind = "start-clients"
+	// KindHoldGC lets GC wait for the deleted-rows file. resume does that before its first step.
+	KindHoldGC Kind = "hold-gc"
+	// KindSaveRows writes that file. If resume cannot, the step becomes one of KindAfter.
+	KindSaveRows Kind = "save-rows"
 	// KindComplete lets PD add the lost replicas, and waits until every region has all of them.
 	KindComplete Kind = "complete"
 	// KindReplace removes destroyed peers, and then waits like KindComplete.

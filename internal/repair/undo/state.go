@@ -7,8 +7,10 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 )
 
@@ -77,6 +79,10 @@ type State struct {
 	// finished a repair, by its id.
 	Coverage Coverage            `json:"-"`
 	Holders  map[string][]string `json:"-"`
+	// Unsaved are the rewinds whose rows only the undo files are known to have.
+	// GCWaitsUntil is when the first of their service safe points expires. Only status sets it.
+	Unsaved      []restart.Rewind `json:"-"`
+	GCWaitsUntil string           `json:"gc_waits_until,omitempty"`
 	// Surveyed are the stores of the repair that have answered, although they were not given.
 	Surveyed []string `json:"-"`
 }
@@ -152,10 +158,26 @@ func StateAt(dirs []*DirStatus, place relocation.Status) State {
 	s.NotGiven, s.Absent = r.storesNotGiven()
 	s.LossSummary = mergeLosses(dirs, r.RepairID)
 	s.HasClusterRepair = r.phase == Done && slices.ContainsFunc(dirs, hasFreshClusterRepair)
-	s.Unread = findUnread(dirs)
+	s.Unread, s.Unsaved = findUnread(dirs), listUnsaved(dirs, r.RepairID)
 	s.Pending = r.findPending(s, place)
 	s.Coverage, s.Holders, s.Surveyed = findCoverage(all), findHolders(dirs), listSurveyed(dirs)
 	return s
+}
+
+// listUnsaved leaves out an earlier rewind that has written its file at once: the operator may have
+// archived that long ago.
+func listUnsaved(dirs []*DirStatus, current string) (all []restart.Rewind) {
+	for _, d := range dirs {
+		for _, b := range d.Repairs {
+			r := restart.Rewind{RepairID: b.RepairID, T: b.ToTS,
+				File: cmp.Or(b.DeletedRows, plan.DefaultRowsFile(b.ToTS))}
+			if b.RowsUnsaved && (b.DeletedRows == "" || b.RepairID == current) &&
+				!slices.ContainsFunc(all, r.Is) {
+				all = append(all, r)
+			}
+		}
+	}
+	return all
 }
 
 // StateOfRepair returns the state of a cluster that has only this directory, and only one repair.

@@ -131,6 +131,9 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *plan.Plan, error) {
 		in.PD = p
 	}
 	in.Backups = backupDirs(last.RepairDirs, in.Stores, dirs)
+	in.RewoundStores = slices.DeleteFunc(slices.Clone(in.Backups), func(dir string) bool {
+		return slices.ContainsFunc(pds, func(pd rpc.Client) bool { return pd.Dir() == dir })
+	})
 	switch {
 	case repaired != nil:
 		in = plan.Repaired(in, repaired)

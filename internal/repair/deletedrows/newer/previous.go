@@ -31,6 +31,8 @@ type Previous struct {
 	// MayDiffer is plan.RowsNote.ComparesPrevious. The version that one replica has sent is then no
 	// substitute for that of another.
 	MayDiffer bool
+	// Lost are the user keys whose versions a later repair may have lost: a result of Union.
+	Lost []keyrange.Span
 	// Unproven counts the rows whose previous version the last call of Fill could not prove.
 	Unproven int64
 }
@@ -205,7 +207,7 @@ func (l *lookup) askForLast(m *cluster.Member) {
 
 // chooseStore returns the store with the best replica of a row; nil if that may be missing rows.
 func (p *Previous) chooseStore(user []byte) *cluster.Member {
-	if p.Cluster == nil {
+	if p.Cluster == nil || keyrange.HasKey(p.Lost, user) {
 		return nil
 	}
 	for _, r := range keyrange.At(p.Cluster.Ranges(), mvcc.LockKey(user)).Readable() {

@@ -6,6 +6,7 @@ package saverows
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -29,6 +30,11 @@ type Options struct {
 	File    deletedrows.Options
 	Threads int
 	Memory  int64
+	// RepairID chooses the rewind; "": see Save.
+	RepairID string
+	// IsUnasked: the operator has not typed deleted-rows. Save then refuses to write the rows of
+	// encrypted stores, or a file that is known to be incomplete.
+	IsUnasked bool
 	// AskPD returns what PD knows of the GC safe point of the repaired stores.
 	AskPD func(*cluster.Cluster) (export.SafePoint, error)
 }
@@ -153,7 +159,8 @@ func (s *saver) chooseRewind(ctx context.Context) error {
 				Advice: hint.Words("correct the path, or leave it out")}
 		}
 		for _, b := range slices.Backward(dir.Repairs) {
-			if b.ToTS != 0 && b.Done() && !b.Discarded {
+			if b.ToTS != 0 && b.Done() && !b.Discarded &&
+				cmp.Or(s.RepairID, b.RepairID) == b.RepairID {
 				rewinds = append(rewinds, b)
 			}
 		}
@@ -233,6 +240,12 @@ func (s *saver) write(ctx context.Context) (err error) {
 	if err := s.findMissing(); err != nil {
 		return err
 	}
+	isEncrypted := func(u *undoFiles) bool { return u.IsEncrypted }
+	if s.IsUnasked && slices.ContainsFunc(s.files, isEncrypted) {
+		return errors.New((&deletedrows.Receipt{NotSaved: deletedrows.Encrypted}).Why())
+	} else if err := r.Err(); s.IsUnasked && err != nil {
+		return errors.New(errs.Reason(err))
+	}
 	job := &deletedrows.Job{Stores: s.rewound, Note: &s.files[0].Note, Threads: s.Threads,
 		Memory: s.Memory, Previous: &newer.Previous{T: r.ToTS},
 		CountOptions: deletedrows.CountOptions{T: r.ToTS, InTurn: s.Threads == 1, FromUndo: true,
@@ -263,62 +276,4 @@ func (s *saver) write(ctx context.Context) (err error) {
 	r.Lines, r.Doubts, r.UnprovenRows = job.Count.Lines(), job.ListDoubts(), job.Previous.Unproven
 	r.UnreadableLines, r.DisputedLines = job.Marked.Unreadable, job.Marked.Disputed
 	return err
-}
-
-// openRepaired lets a job find the previous versions in the repaired stores.
-func (s *saver) openRepaired(ctx context.Context, job *deletedrows.Job) error {
-	ids, err := askOpenRepaired.All(ctx, s.dirs, rpc.Empty{}, nil)
-	if err != nil {
-		return err
-	}
-	var stores []rpc.Client // a store that the repair has given up may lag
-	for i, id := range ids {
-		if !slices.Contains(s.files[0].Failed, id) {
-			stores = append(stores, s.dirs[i])
-		}
-	}
-	c, err := cluster.Open(ctx, stores, cluster.Options{Applied: true, InTurn: job.InTurn})
-	if err != nil {
-		return err
-	}
-	if len(s.result.BareStores) > 0 {
-		if job.SchemaAtT, err = deletedrows.ReadSchemaRows(ctx, c, job.T); err != nil {
-			return err
-		}
-	}
-	// A later rewind to an earlier time has deleted previous versions.
-	isDeeper := func(r scan.Rewind) bool { return r.T < job.T && r.Until > s.files[0].Until }
-	if slices.ContainsFunc(c.Members,
-		func(m *cluster.Member) bool { return slices.ContainsFunc(m.Rewinds, isDeeper) }) {
-		return nil
-	}
-	job.Previous.Cluster = c
-	job.Previous.SafePoint, err = s.findSafePoint(ctx, c)
-	return err
-}
-
-// findSafePoint returns the value of newer.Previous.SafePoint.
-func (s *saver) findSafePoint(ctx context.Context, c *cluster.Cluster) (mvcc.TS, error) {
-	someStore := func(is func(*undoFiles) bool) bool { return slices.ContainsFunc(s.files, is) }
-	switch {
-	case someStore(func(u *undoFiles) bool { return u.IsRepairedAgain }):
-		return mvcc.MaxTS, nil // like GC, it may have lost entire rows
-	case len(c.Members) == len(s.files) &&
-		!someStore(func(u *undoFiles) bool { return u.HasChanged }):
-		return 0, nil
-	}
-	ofPD, err := s.AskPD(c)
-	if err != nil {
-		return 0, err
-	}
-	rows, err := export.Open(ctx, export.Stores{Cluster: c, Known: export.Known{SafePoint: ofPD}},
-		mvcc.MaxTS)
-	if err != nil {
-		return 0, err
-	}
-	point, err := rows.SafePoint(ctx)
-	if !point.Certain {
-		return mvcc.MaxTS, errs.IgnoreUnreadable(err)
-	}
-	return max(point.TS, 1), errs.IgnoreUnreadable(err)
 }

@@ -4,19 +4,19 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
-	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -47,8 +47,7 @@ type undoFiles struct {
 	IsBare, IsLarge bool
 	Best            []cluster.Span
 	// HasChanged: TiKV or another repair has changed the store since.
-	// IsRepairedAgain: a repair has.
-	HasChanged, IsRepairedAgain bool
+	HasChanged, IsEncrypted bool
 
 	// The other fields come from the plan. Until is the end of the time that the rewind deletes.
 	Note           plan.RowsNote
@@ -69,8 +68,7 @@ func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
 		return nil, err
 	}
 	var record commit.Record
-	all, listErr := journal.List(s.fs, layout.Dir)
-	if err := cmp.Or(listErr, s.tx.Plan(&record)); err != nil {
+	if err := s.tx.Plan(&record); err != nil {
 		return nil, err
 	}
 	ident := raftstate.StoreIdent{ClusterID: record.ClusterID, StoreID: record.StoreID}
@@ -79,10 +77,8 @@ func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
 	}
 	s.local.Defer(s.kept.Store.Close)
 	u := &undoFiles{StoreID: record.StoreID, IsBare: s.kept.IsBare, Best: s.kept.Best,
-		IsLarge: s.kept.Kept.IsLarge, HasChanged: s.tx.Check() != nil}
-	later := all[1+slices.IndexFunc(all, func(t *journal.Tx) bool { return t.J.PlanID == id }):]
-	u.IsRepairedAgain = slices.ContainsFunc(later,
-		func(t *journal.Tx) bool { return t.InPlace() && t.J.Command != clean.Command })
+		IsLarge: s.kept.Kept.IsLarge, HasChanged: s.tx.Check() != nil,
+		IsEncrypted: layout.Encrypted}
 	return u, s.describePlan(u)
 }
 
@@ -103,18 +99,27 @@ func (s *store) describePlan(u *undoFiles) error {
 	return nil
 }
 
-// askOpenRepaired opens the store as it is now, for the questions of package cluster.
+// repairedStore has the losses of the repairs that have followed the rewind on one store.
+type repairedStore struct {
+	ID    uint64
+	Later []*loss.Summary
+}
+
+// askOpenRepaired opens the store as it is now, for the questions of package cluster. Its argument
+// is the id of the rewind.
 var askOpenRepaired = rpc.New("rows/open-repaired", (*store).openRepaired)
 
-func (s *store) openRepaired(context.Context, rpc.Empty) (storeID uint64, _ error) {
+func (s *store) openRepaired(_ context.Context, id string) (r repairedStore, _ error) {
 	opened, err := scan.Open(s.fs, s.local.Dir(), s.options)
 	if err != nil {
-		return 0, err
+		return r, err
 	}
 	s.local.Defer(opened.Close)
 	cluster.Attach(s.local, opened, 1)
 	newer.AttachPrevious(s.local, opened)
-	return opened.Ident.StoreID, nil
+	r.ID = opened.Ident.StoreID
+	r.Later, err = undo.ListLossesAfter(s.fs, opened.Layout.Dir, id)
+	return r, err
 }
 
 // askServe lets the undo files answer the questions of package cluster.
