@@ -277,7 +277,7 @@ func (w *writer) copyVersions(out *output) error {
 // copySchemas copies TiDB's schema at T, in each keyspace.
 func (w *writer) copySchemas(out *output) error {
 	out.skipsSaved = false // the undo files link only deleted values
-	keyspaces, err := w.listKeyspaces()
+	keyspaces, err := w.Store.Keyspaces()
 	if err != nil {
 		return err
 	}
@@ -297,29 +297,6 @@ func (w *writer) copySchemas(out *output) error {
 		}
 	}
 	return nil
-}
-
-// listKeyspaces returns the prefixes of the user keys of all keyspaces, in order. The first one is
-// empty.
-func (w *writer) listKeyspaces() (prefixes [][]byte, _ error) {
-	prefixes = [][]byte{nil}
-	if !w.Store.HasRawV2() {
-		return prefixes, nil
-	}
-	in, err := w.Store.DB.CF(scan.CFWrite).NewStream(mvcc.LockKey([]byte("x")),
-		mvcc.LockKey([]byte("y")), nil)
-	if err != nil {
-		return nil, err
-	}
-	const prefixSize = 4 // an encoded key begins with the same bytes
-	for ok := in.First(); ok && len(in.User()) > prefixSize; {
-		prefix := bytes.Clone(in.User()[1:][:prefixSize])
-		prefixes = append(prefixes, prefix)
-		// After 8 bytes of the key, the encoding has a marker, and so on.
-		beyond := bytes.Repeat([]byte{0xFF}, len(in.User())+1)
-		ok = in.SeekGE(slices.Concat([]byte{mvcc.DataPrefix}, prefix, beyond))
-	}
-	return prefixes, in.Close()
 }
 
 // copyEntries copies the write records that are in no saved file: those of log entries, and all
