@@ -67,6 +67,12 @@ func TestOutagesWithAHotRow(t *testing.T) {
 	simulate(t, fmt.Sprint("hot:1-", fixtures.Sample(6, 60)))
 }
 
+// TestOutagesWithIDs plays outages of a TiDB that gives out ids.
+func TestOutagesWithIDs(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("ids:1-", fixtures.Sample(12, 60)))
+}
+
 // TestSharedFaults plays outages in which most replicas have the same fault.
 func TestSharedFaults(t *testing.T) {
 	fixtures.Long(t)
