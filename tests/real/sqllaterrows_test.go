@@ -97,13 +97,12 @@ func saveRowsLater(t *testing.T, tikv string) *sqlBank {
 	}
 
 	rewrite(6)
+	c.reconnect()
 	safePoint := c.askForGC()
 	if (safePoint == to) != isEncrypted {
 		t.Errorf("PD lets GC advance to %d, and T is %d", safePoint, to)
 	}
-	client := c.connect()
-	defer client.Close()
-	c.collectUpTo(client, uint64(safePoint))
+	c.collectUpTo(c.bank.Client, uint64(safePoint))
 	c.compact(c.all()...)
 	c.stopBalancing()
 	c.movePeers(func(region) []uint64 { return c.ids(1, 2, 3) })
