@@ -105,10 +105,12 @@ func (c idCounter) reachIn(all rows) (value, id int64) {
 	return value, id
 }
 
-// isKeptCounter tells whether a served version is one that a rewind has written for a counter.
+// isKeptCounter tells whether a served version is one that a rewind has written for a counter. It
+// can repeat the value of T, if GC has taken that version.
 func (v *verdict) isKeptCounter(row string, want, got version) bool {
 	c, ok := counterOf(row)
-	return ok && got.commit == v.at && c.reach(got) > c.reach(want)
+	isRepeated := got.value == want.value && v.life.isGarbage(row, want)
+	return ok && got.commit == v.at && (c.reach(got) > c.reach(want) || isRepeated)
 }
 
 // judgeCounters demands that the counter of each table of T is at least at each later value, and at
