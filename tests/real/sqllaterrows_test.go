@@ -11,26 +11,25 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-func TestSQLLaterRowsWithTitan(t *testing.T) {
-	c := saveRowsLater(t, `[rocksdb.titan]
+// eagerTitan puts each long value into a blob file, and soon collects these files.
+const eagerTitan = `[rocksdb.titan]
 enabled = true
 [rocksdb.defaultcf.titan]
 min-blob-size = "256B"
 discardable-ratio = 0.1
-`)
-	if blobs, _ := filepath.Glob(c.path("store1", "db", "titandb", "*.blob")); blobs == nil {
-		t.Error("Titan has no blob files")
-	}
-}
+`
+
+func TestSQLLaterRowsWithTitan(t *testing.T) { saveRowsLater(t, eagerTitan) }
 
 func TestSQLLaterRowsWithEncryption(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "master")
 	check(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)+"\n"), 0o600))
-	saveRowsLater(t, fmt.Sprintf(`[security.encryption]
+	saveRowsLater(t, eagerTitan+fmt.Sprintf(`[security.encryption]
 data-encryption-method = "aes128-ctr"
 [security.encryption.master-key]
 type = "file"
@@ -42,7 +41,7 @@ path = %q
 // file, unless the stores are encrypted. The cluster then serves, collects garbage as far as PD
 // allows, compacts, and moves all regions. Only then does deleted-rows run for encrypted stores.
 // The file must have each acknowledged transfer, and lead from the rows at T to those at the end.
-func saveRowsLater(t *testing.T, tikv string) *sqlBank {
+func saveRowsLater(t *testing.T, tikv string) {
 	c := newTiDB(t, layout{zones: "a b c d", home: []int{0, 1, 2}, tikv: tikv}, 1000)
 	// One row of 16 has a long value, in the default column family or in a blob file.
 	c.exec("CREATE TABLE pages (id BIGINT PRIMARY KEY, version BIGINT, body TEXT)")
@@ -107,6 +106,7 @@ func saveRowsLater(t *testing.T, tikv string) *sqlBank {
 	c.stopBalancing()
 	c.movePeers(func(region) []uint64 { return c.ids(1, 2, 3) })
 	c.compact(c.all()...)
+	c.awaitBlobGC()
 	if isEncrypted {
 		if status := c.run(0, append([]string{"status"}, c.dirs()...)...); !strings.Contains(status,
 			"GC waits until") {
@@ -147,7 +147,6 @@ func saveRowsLater(t *testing.T, tikv string) *sqlBank {
 	if len(transfers) != acknowledged || !maps.Equal(books, atEnd) {
 		t.Error("the file differs from the ledger")
 	}
-	return c
 }
 
 // laterEntry is an account, a transfer or a page in the deleted-rows file.
@@ -159,4 +158,15 @@ func (e *laterEntry) String() string {
 		return ""
 	}
 	return strings.Join([]string{e.ID, e.Balance + e.Account + e.Body, e.Version}, ",")
+}
+
+// awaitBlobGC waits until TiKV has deleted a blob file that the undo files of a store have linked.
+func (c *sqlBank) awaitBlobGC() {
+	c.await("Titan has collected a blob file of the rewind", func() bool {
+		linked, _ := filepath.Glob(c.path("store*", "tikv-repair", "*", "files", "*", "*", "*.blob"))
+		return slices.ContainsFunc(linked, func(path string) bool {
+			info, err := os.Stat(path)
+			return err == nil && fsys.Links(info) == 1
+		})
+	})
 }
