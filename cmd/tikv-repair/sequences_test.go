@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"regexp"
@@ -52,7 +53,9 @@ func (e *explorer) run(w world, n *hosts.Net, line string) (world, int, string) 
 	e.clock += time.Second // each repair has its own id
 	now := env.Now().Add(e.clock)
 	env.Now = func() time.Time { return now }
-	status := newApp(env).Run(e.Context(), strings.Fields(line))
+	ctx, cancel := context.WithCancel(e.Context()) // a cut link is referenced until its context ends
+	defer cancel()
+	status := newApp(env).Run(ctx, strings.Fields(line))
 	if _, cut := n.Wait(); cut != nil {
 		line += fmt.Sprintf(" (cut at %s, call %d, after it: %t)", cut.Name, n.CutAt, n.CutAfter)
 	}
@@ -150,21 +153,25 @@ func (e *explorer) judge(w world, out string) (isNew bool) {
 }
 
 // cuts returns the new worlds that a command leaves if a link is cut before or after a call.
-func (e *explorer) cuts(from world, line string) (out []world) {
-	whole := new(hosts.Net)
-	if w, _, text := e.run(from, whole, line); e.judge(w, text) {
-		out = append(out, w)
+// It returns a way to make each new world again, because all of them would fill the memory.
+func (e *explorer) cuts(from world, line string) (out []func() world) {
+	try := func(n *hosts.Net) {
+		if w, _, text := e.run(from, n, line); e.judge(w, text) {
+			at, after := n.CutAt, n.CutAfter
+			out = append(out, func() world {
+				w, _, _ := e.run(from, &hosts.Net{CutAt: at, CutAfter: after}, line)
+				return w
+			})
+		}
 	}
+	whole := new(hosts.Net)
+	try(whole)
 	calls, _ := whole.Wait()
 	first := slices.IndexFunc(calls,
 		func(c hosts.Call) bool { return strings.HasSuffix(c.Name, "fence") })
 	for i := 2 * first; first >= 0 && i < 2*len(calls); i++ { // TestLinkIsCut… has earlier cuts
-		if !fixtures.Takes(i, 7) {
-			continue
-		}
-		w, _, text := e.run(from, &hosts.Net{CutAt: i/2 + 1, CutAfter: i%2 == 1}, line)
-		if e.judge(w, text) {
-			out = append(out, w)
+		if fixtures.Takes(i, 7) {
+			try(&hosts.Net{CutAt: i/2 + 1, CutAfter: i%2 == 1})
 		}
 	}
 	return out
@@ -231,9 +238,9 @@ func (e *explorer) explore(far *vfs.MemFS) {
 		e.cuts(after, "undo"+e.all()+" "+sequencePD), e.cuts(after, "undo "+e.stores[0]))
 	cut := len(worlds)
 	resume := "resume --state /state --dry-run --pd-url " + playPD(e.T).URL
-	for _, w := range worlds {
-		for _, w := range e.commands(w, "status", "check --quick", "undo", "discard", "clean",
-			resume, e.repair) {
+	for _, makeWorld := range worlds {
+		for _, w := range e.commands(makeWorld(), "status", "check --quick", "undo", "discard",
+			"clean", resume, e.repair) {
 			e.commands(w, "undo", "discard")
 		}
 	}
