@@ -53,7 +53,7 @@ func (e *explorer) run(w world, n *hosts.Net, line string) (world, int, string) 
 	e.clock += time.Second // each repair has its own id
 	now := env.Now().Add(e.clock)
 	env.Now = func() time.Time { return now }
-	ctx, cancel := context.WithCancel(e.Context()) // a cut link is referenced until its context ends
+	ctx, cancel := context.WithCancel(e.Context()) // it refers to each cut link
 	defer cancel()
 	status := newApp(env).Run(ctx, strings.Fields(line))
 	if _, cut := n.Wait(); cut != nil {

@@ -163,7 +163,7 @@ func (e *laterEntry) String() string {
 // awaitBlobGC waits until TiKV has deleted a blob file that the undo files of a store have linked.
 func (c *sqlBank) awaitBlobGC() {
 	c.await("Titan has collected a blob file of the rewind", func() bool {
-		linked, _ := filepath.Glob(c.path("store*", "tikv-repair", "*", "files", "*", "*", "*.blob"))
+		linked, _ := filepath.Glob(c.path("store*/tikv-repair/*/files/db/titandb/*.blob"))
 		return slices.ContainsFunc(linked, func(path string) bool {
 			info, err := os.Stat(path)
 			return err == nil && fsys.Links(info) == 1
