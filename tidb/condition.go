@@ -1,10 +1,12 @@
 package tidb
 
 import (
+	"cmp"
 	"encoding/binary"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 )
 
@@ -14,19 +16,36 @@ import (
 func (t *TableInfo) Where(columns []*Column, values []Value, key []byte) string {
 	var parts []string
 	for i, c := range columns {
-		_, sharesText := c.Type.numberOfEmptyText()
-		switch {
-		case c.Type.has(flagPrimary) && (c.Type.Tp == typeFloat || sharesText):
-			parts = append(parts, c.Equals(values[i]))
-		case c.Type.has(flagPrimary):
-			parts = append(parts, Quote(string(c.Name))+"="+string(AppendSQL(nil, values[i])))
+		if c.InPrimaryKey() {
+			parts = append(parts, c.Finds(values[i]))
 		}
 	}
-	if len(parts) == 0 { // the hidden number of a row without a primary key
-		_, handle := SplitRow(key)
-		return fmt.Sprintf("_tidb_rowid=%d", int64(binary.BigEndian.Uint64(handle)^1<<63))
+	if len(parts) == 0 {
+		return fmt.Sprint("_tidb_rowid=", HiddenID(key))
 	}
 	return strings.Join(parts, " AND ")
+}
+
+// Finds returns the condition that an index on the column can serve. It compares a text by its
+// collation.
+func (c *Column) Finds(v Value) string {
+	if _, sharesText := c.Type.numberOfEmptyText(); sharesText || c.Type.Tp == typeFloat {
+		return c.Equals(v)
+	}
+	if c.Type.Tp == typeBit {
+		v = Value{Number, []byte(bitNumber(v))}
+	}
+	return Quote(string(c.Name)) + "=" + string(AppendSQL(nil, v))
+}
+
+// HiddenID returns the hidden number of a row whose table has no clustered primary key.
+func HiddenID(key []byte) int64 {
+	_, handle := SplitRow(key)
+	return int64(binary.BigEndian.Uint64(handle) ^ 1<<63)
+}
+
+func bitNumber(v Value) string {
+	return strconv.FormatUint(binary.BigEndian.Uint64(resizeBigEndian(v.Data, 8)), 10)
 }
 
 // PartitionOf returns the clause that names the partition of a row; "" if it has no name.
@@ -58,16 +77,33 @@ func (c *Column) InPrimaryKey() bool { return c.Type.has(flagPrimary) }
 // because Where compares by the collation.
 func (c *Column) Compares() bool { return !c.InPrimaryKey() || c.Type.isText() }
 
+// IsText tells whether the values are strings with a collation.
+func (c *Column) IsText() bool { return c.Type.isText() }
+
+// IsJSON tells whether the column has that type.
+func (c *Column) IsJSON() bool { return c.Type.Tp == typeJSON }
+
+// IsFloat tells whether the column is a FLOAT or a DOUBLE.
+func (c *Column) IsFloat() bool { return c.Type.Tp == typeFloat || c.Type.Tp == typeDouble }
+
+// IsNumber tells whether SQL can add the values of the column.
+func (c *Column) IsNumber() bool {
+	return integerBits[c.Type.Tp] > 0 || c.Type.Tp == typeDecimal || c.Type.Tp == typeYear ||
+		c.IsFloat()
+}
+
 // Mixes tells whether an UPDATE may assign v to the column through a CASE with other values. A CASE
 // converts its results to one common type, which could change v.
 func (c *Column) Mixes(v Value) bool {
-	switch c.Type.Tp {
-	case typeTiny, typeShort, typeInt24, typeLong, typeLonglong, typeDecimal, typeDate,
-		typeDatetime, typeTimestamp:
+	switch t := &c.Type; {
+	case v.Form == Null || t.hasDate() || t.Tp == typeTime || c.IsNumber():
 		return true
-	case typeVarchar, typeVarString, typeString, typeTinyBlob, typeMediumBlob, typeLongBlob,
-		typeBlob:
-		return strings.HasPrefix(c.Type.Charset, "utf8") && utf8.Valid(v.Data)
+	case t.isText():
+		return strings.HasPrefix(t.Charset, "utf8") && utf8.Valid(v.Data)
+	case t.isString():
+		return v.Form == Binary
+	case t.Tp == typeEnum || t.Tp == typeSet || t.Tp == typeJSON:
+		return v.Form == Text
 	}
 	return false
 }
@@ -101,13 +137,15 @@ func (c *Column) Equals(v Value) string {
 			name += "+0"
 		}
 	case typeBit:
-		name += "+0"
-		value = strconv.FormatUint(binary.BigEndian.Uint64(resizeBigEndian(v.Data, 8)), 10)
+		name, value = name+"+0", bitNumber(v)
 	case typeJSON: // as JSON, 1 equals 1.0; as a text, a date equals a string
-		return name + "<=>" + asJSON(v) + " AND " + c.ShowsJSON(v)
+		return c.MeansJSON(v) + " AND " + c.ShowsJSON(v)
 	}
 	return name + "<=>" + value
 }
+
+// MeansJSON returns the condition that a JSON column equals a value by the rules of JSON.
+func (c *Column) MeansJSON(v Value) string { return Quote(string(c.Name)) + "<=>" + asJSON(v) }
 
 // ShowsJSON returns the condition that a JSON column has the text of a value. It also holds for
 // OpaqueJSON, for which Equals does not. TiKV prints JSON in its own way, but has no JSON_PRETTY.
@@ -120,8 +158,21 @@ func asJSON(v Value) string {
 	if v.Form == Expression { // a subquery stays in TiDB: TiKV refuses some paths
 		return "(SELECT " + string(v.Data) + ")"
 	}
-	return "/*!80000 CAST(*/" + string(AppendSQL(nil, v)) + "/*!80000 AS JSON)*/"
+	return "/*!50708 CAST(*/" + string(AppendSQL(nil, v)) + "/*!50708 AS JSON)*/"
 }
 
 // OnUpdateNow tells whether UPDATE sets the column to the present time, unless it names the column.
 func (c *Column) OnUpdateNow() bool { return c.Type.has(flagOnUpdateNow) }
+
+// InZone returns a TIMESTAMP as a local time without an offset, and other values unchanged. A nil
+// zone is UTC.
+func (c *Column) InZone(v Value, zone *time.Location) Value {
+	if c.Type.Tp != typeTimestamp {
+		return v
+	}
+	at, err := time.Parse(time.DateTime+"Z07:00", string(v.Data))
+	if err != nil { // NULL, or the zero date
+		return v
+	}
+	return Value{Text, at.In(cmp.Or(zone, time.UTC)).AppendFormat(nil, time.DateTime+".999999")}
+}
