@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -46,15 +47,16 @@ type match struct {
 type Matched struct {
 	Tables []*Table
 	// Unmatched are the tables that no rows fit, unless the operator has declared them empty. They
-	// have only their names.
+	// have only their names. If the id of such a table is known, it is also among Tables.
 	Unmatched []*Table
 	Unused    []int64 // ids of tables and partitions whose rows fit no statement
 }
 
 // Given loads the schema from the operator's CREATE TABLE statements. Call it instead of Tables if
 // the cluster has lost its schema. It finds the rows of each table by their shape. known has the
-// ids that the operator has named, by table in lower case. If more than one match is possible,
-// Given returns an error that names all of them.
+// ids that the operator has named, by table in lower case. The other tables take their ids from
+// the stores' schema, if that still has their names. If more than one match is possible, Given
+// returns an error that names all of them.
 func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[string][]int64) (
 	out Matched, err error) {
 	given := statements.tables
@@ -65,6 +67,9 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			return out, &errs.Error{Class: errs.ErrUsage, Op: "usage",
 				Reason: "--table-id names " + name + ", but no statement defines this table"}
 		}
+	}
+	if known, err = c.addStoredIDs(ctx, given, known); err != nil {
+		return out, err
 	}
 	samples, err := c.readSamples(ctx, sampleSize)
 	if err != nil {
@@ -103,7 +108,13 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 			unclear = append(unclear,
 				ms[0].String()+" can be "+oneOf(candidates[ms[0].samples[0].id]))
 		default:
-			out.Tables = append(out.Tables, ms[0].table(t))
+			table := ms[0].table(t)
+			out.Tables = append(out.Tables, table)
+			if slices.ContainsFunc(ms[0].samples, func(s sample) bool {
+				return s.score(table.Info) == 0
+			}) {
+				out.Unmatched = append(out.Unmatched, table)
+			}
 			c.mayLackTables = c.mayLackTables || len(ms[0].samples) < len(ms[0].info.RowIDs())
 		}
 	}
@@ -127,6 +138,25 @@ func (c *Cluster) Given(ctx context.Context, statements *Statements, known map[s
 	return out, nil
 }
 
+// addStoredIDs returns known with the ids that the stores' schema has for the other statements.
+func (c *Cluster) addStoredIDs(ctx context.Context, given []*ddl.Table,
+	known map[string][]int64) (map[string][]int64, error) {
+	view := &Cluster{Snapshot: c.Snapshot, prefix: c.prefix} // its doubts do not concern c
+	tables, _, err := view.Tables(ctx)
+	stored, all := map[string][]int64{}, map[string][]int64{}
+	for _, t := range tables {
+		stored[strings.ToLower(t.Name())] = t.Info.RowIDs()
+	}
+	for _, t := range given {
+		name := strings.ToLower(t.Name())
+		if ids := stored[name]; ids != nil && owner(known, ids[0]) == "" {
+			all[name] = ids
+		}
+	}
+	maps.Copy(all, known)
+	return all, errs.IgnoreUnreadable(err)
+}
+
 // NoteUnmatched tells Judge that the operator has asked for tables of Matched.Unmatched. Their rows
 // may be lost, or have other columns than the statement.
 func (c *Cluster) NoteUnmatched(tables []*Table) {
@@ -134,6 +164,11 @@ func (c *Cluster) NoteUnmatched(tables []*Table) {
 		d := doubtOf(t, unmatchedTable, "no rows on the disks match this table. If columns were "+
 			"added or dropped, pass its first CREATE TABLE and these ALTER TABLE statements")
 		d.table, d.Next = nil, hint.Say("if the table has no rows, add `--table-id DB.TABLE=0`")
+		if c.tables[t.Info.ID] == t {
+			d = doubtOf(t, unfitRows, "most rows have other columns than the statement: values "+
+				"may be missing, or in the wrong columns")
+			d.Next = hint.Words("pass the first CREATE TABLE, and all later ALTER TABLE statements")
+		}
 		c.note(d)
 	}
 }
@@ -162,6 +197,7 @@ func owner(known map[string][]int64, id int64) string {
 // the partitions of a table ids that follow one another. Rows with more of the columns fit better.
 //
 // If the operator has named the ids, they may be far apart, as after REORGANIZE PARTITION.
+// Each sample then belongs to the table, even if its rows do not fit.
 func matchesOf(t *ddl.Table, samples []sample, named bool) (out []match) {
 	bestScore := 0
 	// A statement may leave open whether rows are stored under the primary key. Try each form.
@@ -173,7 +209,7 @@ func matchesOf(t *ddl.Table, samples []sample, named bool) (out []match) {
 		for _, s := range samples {
 			score := s.score(info)
 			bestScore = max(bestScore, score)
-			if score == 0 {
+			if score == 0 && !named {
 				continue
 			}
 			// An id close enough to the start of the last match is another partition of it.
@@ -187,6 +223,14 @@ func matchesOf(t *ddl.Table, samples []sample, named bool) (out []match) {
 			}
 			out = append(out, match{info, []sample{s}, score})
 		}
+	}
+	if bestScore == 0 && len(out) > 0 {
+		// Further columns fail in each form, but the wrong kind of key also spoils a value.
+		form := out[max(0, slices.IndexFunc(out, func(m match) bool {
+			_, err := m.info.Fits(m.samples[0].rows[0].key, m.samples[0].rows[0].value)
+			return !errors.As(err, new(*tidb.Misfit))
+		}))].info
+		return slices.DeleteFunc(out, func(m match) bool { return m.info != form })
 	}
 	return slices.DeleteFunc(out, func(m match) bool { return m.score < bestScore })
 }
