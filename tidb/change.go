@@ -1,6 +1,7 @@
 package tidb
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -44,6 +45,55 @@ func (t *TableInfo) Changes(old *TableInfo) (out []string) {
 		out = append(out, "partitions were added, dropped, truncated or exchanged")
 	}
 	return out
+}
+
+// Alteration names the DDL that leads from one definition of a table to the next.
+type Alteration struct {
+	Action, Detail string
+	// DroppedIDs have rows that belong to no table any more.
+	DroppedIDs []int64
+	// ChangesValues: rows or values are gone or converted, although no id was dropped.
+	ChangesValues bool
+}
+
+// AlterTable is the Action of an Alteration that has no more exact one.
+const AlterTable = "ALTER TABLE"
+
+// Alteration compares t with its previous definition. live has the ids under which the tables of
+// the same commit store their rows.
+func (t *TableInfo) Alteration(old *TableInfo, live map[int64]bool) Alteration {
+	before, after := old.RowIDs(), t.RowIDs()
+	if slices.Equal(before, after) {
+		// A column gets another id if TiDB converts its values.
+		isGone := func(o *Column) bool {
+			return (o.Generated == "" || o.Stored) && !slices.ContainsFunc(t.visibleColumns(),
+				func(c *Column) bool { return c.ID == o.ID })
+		}
+		return Alteration{Action: AlterTable, Detail: strings.Join(t.Changes(old), ", "),
+			ChangesValues: slices.ContainsFunc(old.visibleColumns(), isGone)}
+	}
+	left := slices.DeleteFunc(old.RowIDs(),
+		func(id int64) bool { return slices.Contains(after, id) })
+	p, names := cmp.Or(old.Partition, new(Partitioning)), []string{}
+	for _, d := range p.Definitions {
+		if slices.Contains(left, d.ID) {
+			names = append(names, string(d.Name))
+		}
+	}
+	a := Alteration{Action: "DROP PARTITION", Detail: strings.Join(names, ", "), DroppedIDs: left}
+	switch {
+	case len(left) == 0:
+		a.Action = "ADD PARTITION"
+	case live[left[0]]:
+		a.Action, a.DroppedIDs, a.ChangesValues = "EXCHANGE PARTITION", nil, true
+	case t.ID != old.ID:
+		a.Action, a.Detail = "TRUNCATE TABLE", ""
+	case len(p.Adding) > 0 && live[p.Adding[0].ID]: // TiDB has copied the rows
+		a.Action, a.DroppedIDs = "REORGANIZE PARTITION", nil
+	case len(before) == len(after):
+		a.Action = "TRUNCATE PARTITION"
+	}
+	return a
 }
 
 // visibleColumns are the columns that clients see.

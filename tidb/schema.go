@@ -117,6 +117,21 @@ func ParseDropped(value []byte) (t *TableInfo, db Database, err error) {
 	return t, Database{ID: x.SchemaID, Name: x.SchemaName}, nil
 }
 
+// AddSuffix renames a table, so that it can be created beside the original. That includes its CHECK
+// constraints, whose names are unique in a database. It shortens a name that would be too long.
+func (t *TableInfo) AddSuffix(suffix string) {
+	const maxLength = 64 // characters
+	extend := func(n name) name {
+		return name(fmt.Sprintf("%.*s%s", maxLength-len(suffix), n, suffix))
+	}
+	t.Name = extend(t.Name)
+	for i, k := range t.Checks {
+		if k.Name = extend(k.Name); len(k.Name) >= maxLength { // its end may have made it unique
+			k.Name = name(fmt.Sprintf("chk_%d%s", i+1, suffix))
+		}
+	}
+}
+
 // parseTable reads the value of a TableKey.
 // Source: pingcap/tidb v8.5 pkg/meta/model/table.go.
 func parseTable(value []byte) (Table, error) {

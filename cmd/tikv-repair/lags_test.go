@@ -163,7 +163,7 @@ func TestHistoryCountsTheRowsThatItDoesNotList(t *testing.T) {
 	out, _ := s.run(2, history+" --json", s.dirs...)
 	var listed struct {
 		Transactions []cluster.Transaction
-		UnlistedRows int64
+		UnlistedRows int64 `json:"unlisted_rows"`
 	}
 	if err := json.Unmarshal([]byte(out), &listed); err != nil {
 		t.Fatal(err)

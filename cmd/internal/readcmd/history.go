@@ -12,8 +12,8 @@ import (
 )
 
 // historyCmd returns the command history. It shows the writes between --since and --until as a
-// histogram over time, and lists the largest transactions. With --verbose, it also lists all
-// transactions by time.
+// histogram over time, and lists the DDL and the largest transactions. With --verbose, it also
+// lists all transactions by time.
 func (a *App) historyCmd() *cobra.Command {
 	var since, until string
 	var patterns []string
@@ -43,19 +43,24 @@ func (a *App) historyCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out := render.HistoryOutput{History: h}
+			out := render.HistoryOutput{History: h, Totals: export.Totals(h, tables)}
+			if out.DDL, err = c.DDL(cmd.Context(), t1, tables); err != nil {
+				return err
+			}
+			out.CompleteDumps(a.Spell, cmd.Flags(), args)
 			if a.Verbose {
-				out.Period, err = explain.ListPeriod(cmd.Context(), c, t1, t2, tables)
+				p, err := explain.ListPeriod(cmd.Context(), c, t1, t2, tables)
 				if err != nil {
 					return err
 				}
-				tables = append(tables, out.Related...)
+				out.Transactions, out.UnlistedRows = p.Transactions, p.UnlistedRows
+				out.Related, tables = p.Related, append(tables, p.Related...)
 			}
 			if out.Completeness, err = c.Judge(cmd.Context(), tables); err != nil {
 				return err
 			}
 			printErr := a.OutputDoc(out, render.HistoryDoc(out, tables, cmd.Flags(), args))
-			a.sayUncounted(scope, len(h.Largest) == 0)
+			a.sayUncounted(scope, len(h.Largest)+len(out.DDL) == 0)
 			return errors.Join(printErr, a.reportVerdict(out.Completeness))
 		})
 	})

@@ -188,7 +188,7 @@ func TestHistoryText(t *testing.T) {
 	h.Buckets[3].Puts, h.Buckets[12].Puts = 1000, 1
 	for i := range int64(largestTxns) { // in the order of time
 		h.Largest = append(h.Largest,
-			cluster.Transaction{Commit: mvcc.TS(100 + i), Puts: i * 7 % 20})
+			cluster.Transaction{Commit: mvcc.TS(100 + i), Writes: cluster.Writes{Puts: i * 7 % 20}})
 	}
 	text := screen(t, doc())
 	has(t, text, 1, `^  from .*\n.*:03.000Z +1000 .* #{40}\n.*:04.000Z +0 +0 +-\n`+

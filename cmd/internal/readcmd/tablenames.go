@@ -55,17 +55,23 @@ var (
 	noSlashes   = strings.NewReplacer("/", "\x00") // a name is no path
 )
 
-// matches tells whether a value of --table means the table. The id of a partition means its table.
+// matches tells whether a value of --table means the table. The id of a partition means its table,
+// and so does a former name.
 func matches(pattern string, t *export.Table) (bool, error) {
 	if id, err := strconv.ParseInt(pattern, 10, 64); err == nil {
 		return id == t.Info.ID || slices.Contains(t.Info.RowIDs(), id), nil
 	}
 	p, ok := tableName(pattern, noWildcards.Replace)
-	matched, err := path.Match(noSlashes.Replace(p), noSlashes.Replace(strings.ToLower(t.Name())))
-	if err != nil || !ok {
-		return false, term.Usagef("--table is db.table or an id, not %q", pattern)
+	for _, name := range append([]string{t.Name()}, t.Aliases...) {
+		matched, err := path.Match(noSlashes.Replace(p), noSlashes.Replace(strings.ToLower(name)))
+		if err != nil || !ok {
+			return false, term.Usagef("--table is db.table or an id, not %q", pattern)
+		}
+		if matched {
+			return true, nil
+		}
 	}
-	return matched, nil
+	return false, nil
 }
 
 // matchesAny tells whether a value of --table means one of the tables.
@@ -137,5 +143,5 @@ func checkAllPatternsMatch(tables []*export.Table, patterns []string) error {
 func noMatchError(patterns []string) error {
 	return &errs.Error{Class: errs.ErrUsage, Op: "usage",
 		Reason: strings.TrimSpace("no table matches " + strings.Join(patterns, ", ")),
-		Advice: hint.Say("`tables DIR…` lists them")}
+		Advice: hint.Say("`tables --include-dropped DIR…` lists them")}
 }

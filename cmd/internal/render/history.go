@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/explain"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/ops/kinds"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -20,40 +19,88 @@ import (
 
 const (
 	largestShown = 4 // without --verbose
+	ddlShown     = 8
 	barSize      = 40
 	whereWidth   = 80
 )
 
-// HistoryDoc prints when rows were written, and the largest transactions. tables is nil if the
-// stores have no schema. flags and dirs are those of the command.
+// HistoryDoc prints the DDL, when rows were written, and the largest transactions. tables is nil if
+// the stores have no schema. flags and dirs are those of the command.
 func HistoryDoc(h HistoryOutput, tables []*export.Table, flags *pflag.FlagSet,
 	dirs []string) *term.Doc {
 	d := new(term.Doc)
+	// A full screen must still have the changes that have removed rows, so these come first.
+	isHarmless := func(c export.DDL) bool { return c.Dump == nil }
+	ddl := slices.DeleteFunc(slices.Clone(h.DDL), isHarmless)
+	removals := len(ddl)
+	if len(h.DDL) > 0 {
+		ddl = append(ddl, slices.DeleteFunc(slices.Clone(h.DDL),
+			func(c export.DDL) bool { return !isHarmless(c) })...)
+		d.Section("Schema changes").List(len(ddl), ddlShown,
+			func(d *term.Doc, i int) { addDDL(d, ddl[i]) })
+	}
 	if w := h.Wave(); w != nil {
 		s := d.Section("When most rows were deleted")
 		s.Field("first delete", "%s = %s, %s", w.Commit, w.Commit.RFC3339(),
 			describeKey(w.Key, tables...))
 		s.Field("the moment before", "%s", w.Commit-1)
 	}
-	var total cluster.Bucket
+	var total cluster.Writes
 	for _, b := range h.Buckets {
-		total.Puts, total.Deletes = total.Puts+b.Puts, total.Deletes+b.Deletes
+		total = total.Plus(b.Writes)
 	}
-	if h.Period != nil && len(h.Transactions) > 0 {
-		addPeriod(d.Section("Transactions by time"), h.Period, tables)
+	if len(h.Transactions) > 0 {
+		addPeriod(d.Section("Transactions by time"), h, tables)
 	}
-	if total.Puts+total.Deletes == 0 {
-		result := nameSelection(tables, flags) + " have no commit of this time"
-		if h.Period != nil && len(h.Transactions) > 0 {
-			result = "only the related tables have commits of this time"
-		}
-		d.Verdict(term.Note, "Result: %s.", result)
-		return d
+	if total.Rows() > 0 {
+		addWrites(d, h, tables, flags, dirs)
 	}
+	d.Gap()
+	written := humanize.Plural(total.Puts, "row", "rows") + " written"
+	changes := func(n int) string { return humanize.Plural(n, "schema change", "schema changes") }
+	switch {
+	case removals > 0:
+		d.Verdict(term.Warning, "Result: %s removed rows or values. Transactions changed %s.",
+			changes(removals), humanize.Plural(total.Rows(), "row", "rows"))
+	case len(ddl) > 0:
+		d.Verdict(term.Note, "Result: %s, %d deleted, %s.", written, total.Deletes,
+			changes(len(ddl)))
+	case total.Rows() > 0:
+		d.Verdict(term.Note, "Result: %s, %d deleted.", written, total.Deletes)
+	case len(h.Transactions) > 0:
+		d.Verdict(term.Note, "Result: only the related tables have commits of this time.")
+	default:
+		d.Verdict(term.Note, "Result: %s have no commit of this time.",
+			nameSelection(tables, flags))
+	}
+	return d
+}
+
+func addDDL(d *term.Doc, c export.DDL) {
+	line := strings.TrimSuffix(c.Commit.RFC3339()+"  "+c.Action+" "+c.Table+": "+
+		term.Shorten(c.Detail, whereWidth), ": ")
+	if c.Dump == nil {
+		d.Line("%s", line)
+		return
+	}
+	d.Line("%s. To export the old rows:", line)
+	d.Command("%s", c.Dump)
+}
+
+// addWrites prints the writes by time, by table and by transaction.
+func addWrites(d *term.Doc, h HistoryOutput, tables []*export.Table, flags *pflag.FlagSet,
+	dirs []string) {
 	d.IfRoom(1).Section("Rows by time").Fit(func(d *term.Doc, room int) {
 		bucketsPerBar := 1 + (term.Roomy-room+1)/2 // from 1 to 3, as the screen gets fuller
 		addHistogram(d, mergeBuckets(h.Buckets, bucketsPerBar))
 	})
+	if len(tables) > 0 {
+		t := d.Section("Rows by table").Table("table", "written", "deleted", "size").Right(1, 2, 3)
+		t.Limit = largestShown
+		for _, sum := range h.Totals {
+			t.Add(cmp.Or(sum.Table, otherKeys), sum.Puts, sum.Deletes, size(sum.Bytes))
+		}
+	}
 	if len(h.Largest) > 0 {
 		sorted := slices.SortedStableFunc(slices.Values(h.Largest), largerFirst)
 		addTransactionTable(d.Section("Transactions with the most rows"), sorted, tables)
@@ -63,12 +110,8 @@ func HistoryDoc(h HistoryOutput, tables []*export.Table, flags *pflag.FlagSet,
 		}
 		Steps(d.Section("Next"), hint.Say("see what the largest transaction changed%s: %s", back,
 			withFlags(hint.Say("`diff --transaction %s %D`", sorted[0].Commit, dirs),
-				flagsForDiff(flags))))
+				typedFlags(flags))))
 	}
-	d.Gap()
-	d.Verdict(term.Note, "Result: %s written, %d deleted.",
-		humanize.Plural(total.Puts, "row", "rows"), total.Deletes)
-	return d
 }
 
 // nameSelection says in which keys history has looked.
@@ -85,14 +128,17 @@ func nameSelection(tables []*export.Table, flags *pflag.FlagSet) string {
 }
 
 // otherKeysID stands for the keys outside of all tables, among the tables of a transaction.
-const otherKeysID = 0
+const (
+	otherKeysID = 0
+	otherKeys   = "other keys"
+)
 
 func hasOnlyOtherKeys(t cluster.Transaction) bool {
 	return slices.Equal(t.Tables, []int64{otherKeysID})
 }
 
 // addPeriod lists all transactions. tables includes the related ones.
-func addPeriod(d *term.Doc, p *explain.Period, tables []*export.Table) {
+func addPeriod(d *term.Doc, p HistoryOutput, tables []*export.Table) {
 	if len(p.Related) > 0 {
 		names := mapSlice(p.Related, (*export.Table).Name)
 		d.Line("The list includes the tables that share transactions with those of --table: %s",
@@ -106,7 +152,7 @@ func addPeriod(d *term.Doc, p *explain.Period, tables []*export.Table) {
 }
 
 func largerFirst(a, b cluster.Transaction) int {
-	return cmp.Or(cmp.Compare(b.Puts+b.Deletes, a.Puts+a.Deletes), cmp.Compare(b.Bytes, a.Bytes))
+	return cmp.Or(cmp.Compare(b.Rows(), a.Rows()), cmp.Compare(b.Bytes, a.Bytes))
 }
 
 // mergeBuckets sums up each n buckets in one.
@@ -114,8 +160,7 @@ func mergeBuckets(buckets []cluster.Bucket, n int) (out []cluster.Bucket) {
 	for part := range slices.Chunk(buckets, n) {
 		sum := cluster.Bucket{From: part[0].From}
 		for _, b := range part {
-			sum.Puts, sum.Deletes = sum.Puts+b.Puts, sum.Deletes+b.Deletes
-			sum.Bytes += b.Bytes
+			sum.Writes = sum.Plus(b.Writes)
 		}
 		out = append(out, sum)
 	}
@@ -127,12 +172,12 @@ func mergeBuckets(buckets []cluster.Bucket, n int) (out []cluster.Bucket) {
 func addHistogram(d *term.Doc, buckets []cluster.Bucket) {
 	top := int64(1)
 	for _, b := range buckets {
-		top = max(top, b.Puts+b.Deletes)
+		top = max(top, b.Rows())
 	}
 	t := d.Table("from", "written", "deleted", "size", "").Right(1, 2, 3)
 	last := -1 // the last bucket with rows
 	for i, b := range buckets {
-		rows := b.Puts + b.Deletes
+		rows := b.Rows()
 		if rows == 0 {
 			continue
 		}
@@ -149,7 +194,7 @@ func addHistogram(d *term.Doc, buckets []cluster.Bucket) {
 }
 
 func addTransactionTable(d *term.Doc, txns []cluster.Transaction, tables []*export.Table) {
-	names := map[int64]string{otherKeysID: "other keys"}
+	names := map[int64]string{otherKeysID: otherKeys}
 	for _, t := range tables {
 		for _, id := range t.Info.RowIDs() {
 			names[id] = t.Name()
@@ -176,20 +221,20 @@ func addTransactionTable(d *term.Doc, txns []cluster.Transaction, tables []*expo
 	}
 }
 
-// notForDiff are the flags of history that the suggested diff does not need, or gets from Spell.
-var notForDiff = append(kinds.Flags(), "without", "rsh", "remote-path",
+// notRepeated are the flags of history that a suggested command does not need, or gets from Spell.
+var notRepeated = append(kinds.Flags(), "without", "rsh", "remote-path",
 	"since", "until", "table", "quiet", "verbose", "json", "progress", "log-file")
 
-// flagsForDiff returns the other flags that the operator has typed. It hides the command that
+// typedFlags returns the other flags that the operator has typed. It hides the command that
 // prints the master key, because people share the output.
-func flagsForDiff(flags *pflag.FlagSet) (out []hint.Arg) {
+func typedFlags(flags *pflag.FlagSet, except ...string) (out []hint.Arg) {
 	flags.Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
 		if list, ok := f.Value.(pflag.SliceValue); ok {
 			values = list.GetSlice()
 		}
 		switch {
-		case slices.Contains(notForDiff, f.Name):
+		case slices.Contains(notRepeated, f.Name) || slices.Contains(except, f.Name):
 			return
 		case f.Name == "master-key-command":
 			values = []string{"…"}
@@ -221,6 +266,23 @@ func withFlags(command hint.Message, flags []hint.Arg) hint.Message {
 // HistoryOutput is the result of history, and its form in JSON.
 type HistoryOutput struct {
 	*cluster.History
-	*explain.Period // nil without --verbose
+	Totals []export.Total `json:"tables"`
+	DDL    []export.DDL   `json:"ddl"`
+	// Only --verbose sets the fields of explain.Period.
+	Transactions []cluster.Transaction `json:"transactions,omitzero"`
+	UnlistedRows int64                 `json:"unlisted_rows,omitempty"`
+	Related      []*export.Table       `json:"-"`
 	export.Completeness
+}
+
+// CompleteDumps gives each dump the flags and directories of history, except for --schema.
+func (h HistoryOutput) CompleteDumps(spell hint.Speller, flags *pflag.FlagSet, dirs []string) {
+	for i, c := range h.DDL {
+		if c.Dump != nil {
+			c.Dump[0].Command = append(c.Dump[0].Command,
+				hint.Say("`dump %D`", dirs)[0].Command[1:]...)
+			h.DDL[i].Dump = withFlags(c.Dump, typedFlags(flags, "schema", "table-id"))
+			h.DDL[i].Command = spell(h.DDL[i].Dump).String()
+		}
+	}
 }

@@ -18,32 +18,51 @@ import (
 // Window, which is a range of commit timestamps. Buckets divide the window into periods of equal
 // length.
 type History struct {
-	Buckets []Bucket
-	Largest []Transaction // the ones with most rows, in the order of time
+	Buckets []Bucket `json:"buckets"`
+	// Largest are the transactions with most rows, in the order of time.
+	Largest []Transaction `json:"largest_transactions"`
+	// ByTable has the sums by the ids of Transaction.Tables.
+	ByTable map[int64]Writes `json:"-"`
 }
+
+// Writes counts versions of rows.
+type Writes struct {
+	Puts    int64 `json:"puts"`
+	Deletes int64 `json:"deletes"`
+	Bytes   int64 `json:"bytes"` // of keys and values
+}
+
+// Plus returns the sum of two counts.
+func (w Writes) Plus(o Writes) Writes {
+	return Writes{w.Puts + o.Puts, w.Deletes + o.Deletes, w.Bytes + o.Bytes}
+}
+
+// Rows returns how many rows were written or deleted.
+func (w Writes) Rows() int64 { return w.Puts + w.Deletes }
 
 // Bucket counts the rows that were written in a stretch of time.
 type Bucket struct {
-	From          mvcc.TS
-	Puts, Deletes int64
-	Bytes         int64
-	FirstDelete   *FirstDelete `json:",omitempty"`
+	From mvcc.TS `json:"from_ts"`
+	Writes
+	FirstDelete *FirstDelete `json:"first_delete,omitempty"`
 }
 
 // FirstDelete is the first key that was deleted in a stretch of time.
 type FirstDelete struct {
-	Commit mvcc.TS
-	Key    string // user key, in upper-case hex
+	Commit mvcc.TS `json:"commit_ts"`
+	Key    string  `json:"key"` // user key, in upper-case hex
 }
 
 // Transaction is what one transaction wrote.
 type Transaction struct {
-	Start, Commit mvcc.TS
-	Puts, Deletes int64
-	Bytes         int64   // of keys and values
-	Tables        []int64 // the ids under which the rows are stored; 0 stands for other keys
-
-	FirstKey, LastKey string // user keys, in upper-case hex
+	Start  mvcc.TS `json:"start_ts"`
+	Commit mvcc.TS `json:"commit_ts"`
+	Writes
+	// Tables are the ids under which the rows are stored; 0 stands for other keys.
+	Tables []int64 `json:"table_ids"`
+	// FirstKey and LastKey are user keys, in upper-case hex.
+	FirstKey string `json:"first_key"`
+	LastKey  string `json:"last_key"`
 }
 
 // HistoryQuery asks for the counts of versions.
@@ -59,6 +78,7 @@ type HistoryQuery struct {
 type Counts struct {
 	Buckets []Bucket
 	Largest []TxnSize
+	ByTable map[int64]Writes
 }
 
 // TxnSize is the number of rows that a transaction has written.
@@ -100,8 +120,12 @@ func (s *Snapshot) History(ctx context.Context, spans []Span, tables []int64, w 
 		return nil, err
 	}
 	// Add up the buckets, and the rows of each transaction, over all stores.
-	h, sizes := &History{Buckets: emptyBuckets(w, buckets)}, map[mvcc.TS]TxnSize{}
+	h := &History{emptyBuckets(w, buckets), []Transaction{}, map[int64]Writes{}}
+	sizes := map[mvcc.TS]TxnSize{}
 	for _, c := range counts {
+		for id, sum := range c.ByTable {
+			h.ByTable[id] = h.ByTable[id].Plus(sum)
+		}
 		for i, b := range c.Buckets {
 			h.Buckets[i].add(b)
 		}
@@ -183,7 +207,7 @@ func emptyBuckets(w Window, n int) []Bucket {
 }
 
 func (b *Bucket) add(o Bucket) {
-	b.Puts, b.Deletes, b.Bytes = b.Puts+o.Puts, b.Deletes+o.Deletes, b.Bytes+o.Bytes
+	b.Writes = b.Plus(o.Writes)
 	if o.FirstDelete != nil && (b.FirstDelete == nil || o.FirstDelete.isBefore(b.FirstDelete)) {
 		b.FirstDelete = o.FirstDelete
 	}
@@ -201,7 +225,7 @@ func addShare(all map[mvcc.TS]*Transaction, share Transaction) {
 		t = &Transaction{Start: share.Start, Commit: share.Commit, FirstKey: share.FirstKey}
 		all[share.Start] = t
 	}
-	t.Puts, t.Deletes, t.Bytes = t.Puts+share.Puts, t.Deletes+share.Deletes, t.Bytes+share.Bytes
+	t.Writes = t.Plus(share.Writes)
 	t.FirstKey, t.LastKey = min(t.FirstKey, share.FirstKey), max(t.LastKey, share.LastKey)
 	for _, id := range share.Tables {
 		if !slices.Contains(t.Tables, id) && len(t.Tables) < maxTables {
@@ -212,7 +236,7 @@ func addShare(all map[mvcc.TS]*Transaction, share Transaction) {
 
 func sizesOf(all map[mvcc.TS]*Transaction) (out []TxnSize) {
 	for _, t := range all {
-		out = append(out, TxnSize{t.Start, t.Commit, t.Puts + t.Deletes})
+		out = append(out, TxnSize{t.Start, t.Commit, t.Rows()})
 	}
 	return out
 }
@@ -232,8 +256,8 @@ func largestOf(all []TxnSize, n int) []TxnSize {
 func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, error) {
 	ph := progress.Begin(l.store.FS, "counting versions").Needs(progress.Bytes, 0, "").Main()
 	defer ph.End()
-	out, all := Counts{Buckets: emptyBuckets(q.Window, q.Buckets)}, map[mvcc.TS]*Transaction{}
-	step := q.bucketWidth(q.Buckets)
+	out := Counts{Buckets: emptyBuckets(q.Window, q.Buckets), ByTable: map[int64]Writes{}}
+	all, step := map[mvcc.TS]*Transaction{}, q.bucketWidth(q.Buckets)
 	dropUpToRows := int64(0)
 	// A Track reports the progress within one span. Make all tracks first, so that the total is
 	// known from the start.
@@ -245,19 +269,19 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 		track := tracks[i]
 		count := func(r *Row) error {
 			key := humanize.Hex(r.Key)
-			b := Bucket{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}
+			b := Bucket{Writes: Writes{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}}
 			if r.Deleted {
 				b.Puts, b.Deletes, b.FirstDelete = 0, 1, &FirstDelete{r.CommitTS, key}
 			}
 			out.Buckets[(r.CommitTS-q.After)/step].add(b)
-			addShare(all, Transaction{Start: r.StartTS, Commit: r.CommitTS, Puts: b.Puts,
-				Deletes: b.Deletes, Bytes: b.Bytes, Tables: q.Tables[i : i+1],
-				FirstKey: key, LastKey: key})
+			out.ByTable[q.Tables[i]] = out.ByTable[q.Tables[i]].Plus(b.Writes)
+			addShare(all, Transaction{Start: r.StartTS, Commit: r.CommitTS, Writes: b.Writes,
+				Tables: q.Tables[i : i+1], FirstKey: key, LastKey: key})
 			// Forget the smallest transactions until the others fit.
 			for len(all) > limits.Of(maxTransactions) {
 				dropUpToRows++
 				maps.DeleteFunc(all, func(_ mvcc.TS, t *Transaction) bool {
-					return t.Puts+t.Deletes <= dropUpToRows
+					return t.Rows() <= dropUpToRows
 				})
 			}
 			return nil

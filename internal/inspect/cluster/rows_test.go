@@ -165,7 +165,8 @@ func TestHistoryDoesNotDependOnWhereRegionsAre(t *testing.T) {
 func TestWave(t *testing.T) {
 	h := History{Buckets: make([]Bucket, 9)}
 	for i, n := range []int64{1, 0, 50, 100, 40, 0, 0, 3, 0} {
-		h.Buckets[i] = Bucket{Deletes: n, FirstDelete: &FirstDelete{Commit: mvcc.TS(i)}}
+		h.Buckets[i] = Bucket{Writes: Writes{Deletes: n},
+			FirstDelete: &FirstDelete{Commit: mvcc.TS(i)}}
 	}
 	if d := h.Wave(); d.Commit != 2 {
 		t.Errorf("%+v", d)

@@ -2,10 +2,10 @@ package export
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -27,12 +27,16 @@ func (c *Cluster) Comparable(ctx context.Context, from *Cluster, tables []*Table
 	needSameSchema bool) (out []*Table, altered []string, err error) {
 	out = []*Table{} // nil would mean all keys
 	seen, oldIDs := map[int64]bool{}, rowIDs(maps.Values(from.tables))
+	readSteps := sync.OnceValues(func() ([]redefinition, error) {
+		steps, _, err := c.readRedefinitions(ctx, from.T)
+		return steps, err
+	})
 	for _, t := range tables {
 		if seen[t.Info.ID] || !t.Info.HasRows() {
 			continue
 		}
 		seen[t.Info.ID] = true
-		how, err := c.schemaChanges(ctx, from, t.Info.ID)
+		how, err := c.schemaChanges(from, t.Info.ID, readSteps)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -133,61 +137,74 @@ func (c *Cluster) noteOmitted(ctx context.Context, from *Cluster, t *Table, ids 
 
 // schemaChanges says how the schema of a table has changed since an earlier view of the cluster,
 // and when. It returns nil if neither the table's name nor the form of its rows has changed.
-func (c *Cluster) schemaChanges(ctx context.Context, from *Cluster, id int64) ([]string, error) {
+func (c *Cluster) schemaChanges(from *Cluster, id int64,
+	readSteps func() ([]redefinition, error)) (out []string, _ error) {
 	was, now := from.tables[id], c.tables[id]
 	sameName := was != nil && now != nil && was.Name() == now.Name()
 	if sameName && len(now.Info.Changes(was.Info)) == 0 {
 		return nil, nil
 	}
-	// Collect the versions of the table's schema between the two times.
-	type version struct {
-		at   mvcc.TS
-		info *tidb.TableInfo // nil: the table is dropped or not public, or its schema is corrupt
-	}
-	var all []version // newest first, for each database
-	schema := []cluster.Span{c.span(tidb.TableRange())}
-	between := cluster.Window{After: from.T, Until: c.T}
-	err := c.Versions(ctx, schema, between, func(r *cluster.Row) error {
-		_, table, isTable := tidb.TableKey(r.Key[len(c.prefix):])
-		if !isTable || table != id || r.Err != nil {
-			return nil
-		}
-		v := version{at: r.CommitTS}
-		if !r.Deleted {
-			if info, err := tidb.ParseTableInfo(r.Value); err == nil && info.State == tidb.Public {
-				v.info = info
-			}
-		}
-		all = append(all, v)
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	// Describe each step from one version to the next, the oldest first.
-	var out []string
-	say := func(at mvcc.TS, what string) {
-		out = append(out, fmt.Sprintf("%s at %s", what, at.RFC3339()))
-	}
-	var before *tidb.TableInfo
-	if was != nil {
-		before = was.Info
-	}
-	for _, v := range slices.Backward(all) {
+	steps, err := readSteps()
+	has := func(t *Table) bool { return t != nil && t.Info.ID == id }
+	for _, s := range steps {
+		var how []string
 		switch {
-		case v.info == nil && before != nil:
-			say(v.at, "it was dropped, truncated or moved")
-		case v.info != nil && before == nil:
-			say(v.at, "it was created, truncated or moved")
-		case v.info != nil:
-			for _, what := range v.info.Changes(before) {
-				say(v.at, what)
-			}
+		case has(s.old) && has(s.now) && s.old.DB.ID == s.now.DB.ID:
+			how = s.now.Info.Changes(s.old.Info)
+		case has(s.old):
+			how = []string{"it was dropped, truncated or moved"}
+		case has(s.now):
+			how = []string{"it was created, truncated or moved"}
 		}
-		before = v.info
+		for _, what := range how {
+			out = append(out, what+" at "+s.at.RFC3339())
+		}
 	}
 	if len(out) == 0 { // DROP DATABASE, or a version that garbage collection has deleted
 		out = []string{"its schema is another one"}
 	}
-	return out, nil
+	return out, err
+}
+
+// redefinition is the change of one table in one commit. old or now is nil if the commit has
+// created or dropped the table. Their ids differ if it has replaced the table, as TRUNCATE does.
+type redefinition struct {
+	at       mvcc.TS
+	old, now *Table
+	liveIDs  map[int64]bool // the row ids of all definitions that the commit has written
+}
+
+// readRedefinitions returns the changes of all tables in (since, c.T], the oldest first.
+func (c *Cluster) readRedefinitions(ctx context.Context,
+	since mvcc.TS) (steps []redefinition, _ []skippedDefinition, _ error) {
+	begun, ended := map[mvcc.TS][]*Table{}, map[mvcc.TS][]*Table{}
+	skipped, err := c.eachDefinition(ctx, since, c.T, func(t *Table, from, until mvcc.TS) error {
+		begun[from], ended[until] = append(begun[from], t), append(ended[until], t)
+		return nil
+	})
+	for at := range ended { // so that begun has all commits
+		begun[at] = slices.Clip(begun[at])
+	}
+	for _, at := range slices.Sorted(maps.Keys(begun)) {
+		if at <= since || at == mvcc.MaxTS {
+			continue
+		}
+		next, live := begun[at], rowIDs(slices.Values(begun[at]))
+		for _, old := range ended[at] {
+			s := redefinition{at, old, nil, live}
+			i := slices.IndexFunc(next, func(t *Table) bool { return t.Info.ID == old.Info.ID })
+			if i < 0 {
+				i = slices.IndexFunc(next, func(t *Table) bool { return t.Name() == old.Name() })
+			}
+			if i >= 0 {
+				s.now = next[i]
+				next = slices.Delete(next, i, i+1)
+			}
+			steps = append(steps, s)
+		}
+		for _, created := range next {
+			steps = append(steps, redefinition{at, nil, created, live})
+		}
+	}
+	return steps, skipped, err
 }

@@ -16,22 +16,22 @@ import (
 
 // Dropped returns the tables and partitions that were dropped or truncated before t, and whose rows
 // are still there. existing has the tables that exist at t. The returned names end with an id,
-// because another table may have the name now.
+// because another table may have the name now. The real names are in Table.Aliases.
 //
 // TiKV keeps old versions of the schema as long as it keeps old rows. If garbage collection has
 // deleted them, the history of DDL jobs may still have the table.
 func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]*Table, error) {
-	s := &droppedSearch{c: c, known: rowIDs(slices.Values(existing))}
+	s := &droppedSearch{c: c, known: rowIDs(slices.Values(existing)), names: aliases{}}
 	// Each step runs even if an earlier one has failed. Versions come newest first, so each id gets
 	// its last schema.
-	skipped, schemasErr := c.eachDefinition(ctx, 0, t, func(old *Table) error {
+	skipped, schemasErr := c.eachDefinition(ctx, 0, t, func(old *Table, _, _ mvcc.TS) error {
 		return s.add(ctx, old.Info, old.DB)
 	})
 	historyErr := s.searchJobHistory(ctx)
 	for _, d := range skipped {
 		// GC deletes the values of old versions first, so a lost value counts only beside rows.
 		if d.isLost {
-			empty, err := s.areEmpty(ctx, []int64{d.id})
+			empty, err := s.c.areEmpty(ctx, []int64{d.id})
 			schemasErr = errors.Join(schemasErr, err)
 			if empty {
 				continue
@@ -39,16 +39,19 @@ func (c *Cluster) Dropped(ctx context.Context, t mvcc.TS, existing []*Table) ([]
 		}
 		c.noteSkipped(d, s.known)
 	}
+	s.names.assign(s.found)
 	slices.SortFunc(s.found, compareNames)
 	return s.found, errors.Join(schemasErr, historyErr)
 }
 
 // Former returns the tables and partitions that existed at some time after since, and do not exist
-// at c.T. They keep their last names. existing has the tables that exist at c.T.
+// at c.T. They keep their last names. existing has the tables that exist at c.T. Former sets the
+// Aliases of both.
 func (c *Cluster) Former(ctx context.Context, since mvcc.TS,
 	existing []*Table) (found []*Table, _ error) {
-	known := rowIDs(slices.Values(existing))
-	skipped, err := c.eachDefinition(ctx, since, c.T, func(old *Table) error {
+	known, names := rowIDs(slices.Values(existing)), aliases{}
+	skipped, err := c.eachDefinition(ctx, since, c.T, func(old *Table, _, _ mvcc.TS) error {
+		names.add(old)
 		if claimNewIDs(old.Info, known) {
 			found = append(found, old)
 		}
@@ -57,8 +60,24 @@ func (c *Cluster) Former(ctx context.Context, since mvcc.TS,
 	for _, d := range skipped {
 		c.noteSkipped(d, known)
 	}
+	names.assign(slices.Concat(existing, found))
 	slices.SortFunc(found, compareNames)
 	return found, err
+}
+
+// aliases has the names that each table has had, by its id.
+type aliases map[int64][]string
+
+func (a aliases) add(t *Table) {
+	if !slices.Contains(a[t.Info.ID], t.Name()) {
+		a[t.Info.ID] = append(a[t.Info.ID], t.Name())
+	}
+}
+
+func (a aliases) assign(tables []*Table) {
+	for _, t := range tables {
+		t.Aliases = a[t.Info.ID]
+	}
 }
 
 // skippedDefinition is a version of a table's definition that is of no use.
@@ -72,7 +91,7 @@ type skippedDefinition struct {
 // eachDefinition calls fn for each public version of a table that was current at some time in
 // (since, until], the newest first.
 func (c *Cluster) eachDefinition(ctx context.Context, since, until mvcc.TS,
-	fn func(*Table) error) (skipped []skippedDefinition, _ error) {
+	fn func(t *Table, commit, replacedAt mvcc.TS) error) (skipped []skippedDefinition, _ error) {
 	var schema catalog.Catalog
 	databasesErr := c.eachVersion(ctx, until, tidb.DatabaseRange, func(key, value []byte) error {
 		_ = schema.Add(catalog.ParseKey(key), value) // Tables reports one that does not decode
@@ -88,7 +107,7 @@ func (c *Cluster) eachDefinition(ctx context.Context, since, until mvcc.TS,
 			if err = cmp.Or(r.Err, err); err != nil {
 				skipped = append(skipped, skippedDefinition{k.TableID, db.Name, err, r.Err != nil})
 			} else if info.State == tidb.Public {
-				return fn(&Table{DB: db, Info: info})
+				return fn(&Table{DB: db, Info: info}, r.CommitTS, replacedAt)
 			}
 			return nil
 		})
@@ -143,6 +162,7 @@ type droppedSearch struct {
 	// known has the ids of the tables and partitions that exist, or that add has already seen.
 	known map[int64]bool
 	found []*Table
+	names aliases
 }
 
 // searchJobHistory calls add for each table that a finished DDL job has dropped or truncated. It
@@ -164,23 +184,25 @@ func (s *droppedSearch) searchJobHistory(ctx context.Context) error {
 // add appends a table to s.found if rows may be stored under one of its ids that is not known yet.
 // It changes info: it removes the known partitions, and renames the table.
 func (s *droppedSearch) add(ctx context.Context, info *tidb.TableInfo, db tidb.Database) error {
+	table := &Table{DB: db, Info: info}
+	s.names.add(table)
 	if !claimNewIDs(info, s.known) {
 		return nil
 	}
 	ids := info.RowIDs()
-	info.Rename(fmt.Sprintf("%s_dropped_%d", info.Name, ids[0]))
-	empty, err := s.areEmpty(ctx, ids)
+	info.AddSuffix(fmt.Sprintf("_dropped_%d", ids[0]))
+	empty, err := s.c.areEmpty(ctx, ids)
 	if !empty {
-		s.found = append(s.found, &Table{DB: db, Info: info})
+		s.found = append(s.found, table)
 	}
 	return err
 }
 
 // areEmpty tells whether it is certain that no row is stored under the ids. After an error, it
 // is not.
-func (s *droppedSearch) areEmpty(ctx context.Context, ids []int64) (bool, error) {
+func (c *Cluster) areEmpty(ctx context.Context, ids []int64) (bool, error) {
 	for _, id := range ids {
-		found, err := s.c.findAnyRow(ctx, s.c.span(tidb.RowRange(id)))
+		found, err := c.findAnyRow(ctx, c.span(tidb.RowRange(id)))
 		if err != nil || found {
 			return false, err
 		}

@@ -23,6 +23,8 @@ type Table struct {
 	// Last is the last number that was given out, of AUTO_INCREMENT, AUTO_RANDOM or a sequence. It
 	// is nil if nobody knows.
 	Last *int64
+	// Aliases are the names that the table has had, as Dropped and Former have found them.
+	Aliases []string
 
 	givenCreate string // the statement that makes the table, if the schema of the cluster is lost
 }
