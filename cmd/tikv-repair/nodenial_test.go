@@ -130,7 +130,8 @@ func TestReadersDenyNoWrite(t *testing.T) {
 		except answers
 	}{
 		{"TiDB", tidb, row, commit, "", nil},
-		{"TiDB, its own table", tidb, describe.TableRowKey(20, 77), commit, "", uncounted},
+		{"TiDB, its own table", tidb, describe.TableRowKey(20, 77), commit, "",
+			with(uncounted, answer{2, `(?s)\+ mysql.stats_meta.*1 added`}, "diff --transaction")},
 		{"TiDB, a dropped table", tidb, describe.TableRowKey(8000, 77), commit, "",
 			with(uncounted, answer{0, "not counted: 1 key that differs in dropped"}, "compare")},
 		{"TiDB, a key before its own", tidb, []byte("/*app"), commit, "", besideTiDB},

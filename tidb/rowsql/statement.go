@@ -17,6 +17,8 @@ type Statement struct {
 	Key string
 	// IsAlone is true if the row needs a statement of its own.
 	IsAlone bool
+	// UnlessIn is for the caller's Batch.Emit: a Source in which the row must not be yet, or "".
+	UnlessIn string
 
 	row       string // the condition that finds the row, or its values
 	separator string // between two rows

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/selection"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -24,8 +25,10 @@ type diffOptions struct {
 	from, to mvcc.TS
 	// transaction is the commit or start timestamp of --transaction; 0: not given.
 	transaction mvcc.TS
-	safePoint   mvcc.TS // 0: not given
-	tables      []string
+	// selection has --include and --exclude; nil: not given.
+	selection *selection.Selection
+	safePoint mvcc.TS // 0: not given
+	tables    []string
 	// sql is --format sql: print the statements that take the changes back.
 	sql       bool
 	keepNewer bool
@@ -36,6 +39,7 @@ type diffOptions struct {
 
 func (a *App) diffCmd() *cobra.Command {
 	var from, to, transaction, safePoint, format string
+	var include, exclude []string
 	o := diffOptions{}
 	cmd := term.Command("diff", func(cmd *cobra.Command, args []string) error {
 		if format != "text" && format != string(export.SQL) {
@@ -46,8 +50,9 @@ func (a *App) diffCmd() *cobra.Command {
 			o.from, o.to, timeErr = parseTimeRange("from", from, "to", to)
 		} else {
 			o.transaction, timeErr = ParseT("transaction", transaction)
-			if from+to != "" {
-				return term.Usagef("--transaction stands alone: omit --from and --to")
+			if from+to != "" || include != nil || exclude != nil {
+				return term.Usagef("--transaction stands alone: omit --from, --to, --include " +
+					"and --exclude")
 			}
 		}
 		if o.keepNewer && format != string(export.SQL) {
@@ -59,8 +64,11 @@ func (a *App) diffCmd() *cobra.Command {
 		if safePoint != "" && timeErr == nil {
 			o.safePoint, timeErr = ParseSafePoint(safePoint)
 		}
-		keysErr := o.keys.parse(a)
-		if err := errors.Join(timeErr, keysErr); err != nil {
+		var selectionErr error
+		if include != nil || exclude != nil {
+			o.selection, selectionErr = selection.Parse(a.FS, include, exclude)
+		}
+		if err := errors.Join(timeErr, selectionErr, o.keys.parse(a)); err != nil {
 			return err
 		}
 		o.sql = format == string(export.SQL)
@@ -92,6 +100,8 @@ func (a *App) diffCmd() *cobra.Command {
 		"commit or start `T` of the only transaction to show")
 	f.StringVar(&from, "from", "", "the earlier time `T1`")
 	f.StringVar(&to, "to", "", "the later time `T2`")
+	f.StringArrayVar(&include, "include", nil, "only these `transactions`: ids, @FILE or T1..T2")
+	f.StringArrayVar(&exclude, "exclude", nil, "not these `transactions`: ids, @FILE or T1..T2")
 	f.StringVar(&format, "format", "text", "`form` of the changes: text or sql")
 	f.BoolVar(&o.keepNewer, "keep-newer", false,
 		"with --format sql: keep values that were written since")
@@ -131,7 +141,8 @@ func (a *App) diff(cmd *cobra.Command, stores export.Stores, o *diffOptions) err
 		if err != nil {
 			return err
 		}
-		if onlyTxn, err = scope.Find(ctx, o.transaction, scope.tables); err != nil {
+		onlyTxn, err = scope.Find(ctx, o.transaction, scope.tables, len(o.tables) == 0)
+		if err != nil {
 			return err
 		}
 		o.from, o.to = onlyTxn.Commit-1, onlyTxn.Commit
@@ -151,6 +162,10 @@ func (a *App) diff(cmd *cobra.Command, stores export.Stores, o *diffOptions) err
 	}
 	later, tables := scope.Cluster, scope.tables
 	later.Follows(old)
+	if onlyTxn != nil {
+		later.Only(onlyTxn)
+		tables = append(tables, onlyTxn.SystemTables(later)...)
+	}
 	// Match --table at the earlier time too, so that dropped tables are noticed. Then leave out the
 	// tables that a change of the schema has made incomparable. This step is skipped if the
 	// operator has given the schema with --schema (hasSchemaFlag).
@@ -173,8 +188,10 @@ func (a *App) diff(cmd *cobra.Command, stores export.Stores, o *diffOptions) err
 	if err := checkAllPatternsMatch(named, o.tables); err != nil {
 		return err
 	}
-	if onlyTxn != nil {
-		later.Only(onlyTxn)
+	if o.selection != nil {
+		if err := later.Select(ctx, old, named, o.selection); err != nil {
+			return err
+		}
 	}
 	if err := later.UseZone(ctx, o.timeZone.zone); err != nil {
 		return err

@@ -58,7 +58,7 @@ func TestOneTransaction(t *testing.T) {
 		put{handleKey(7000, 3), row(2, 30), shop.T2 - 9})
 	now, tables := tablesAt(t, s, shop.T2, "t")
 	old, _ := tablesAt(t, s, shop.T2-1)
-	one, err := now.Find(t.Context(), shop.T2, tables)
+	one, err := now.Find(t.Context(), shop.T2, tables, false)
 	must(t, err)
 	if one.Start != shop.T2-1 || one.Commit != shop.T2 {
 		t.Errorf("%+v", one)
@@ -68,7 +68,7 @@ func TestOneTransaction(t *testing.T) {
 		strings.Contains(undo, "DELETE ") {
 		t.Error(undo)
 	}
-	one.others = map[string]bool{string(handleKey(7000, 1)): true}
+	one.Start-- // the row is now that of the other one
 	now.Only(one)
 	if undo := undoText(t, old, now, tables...); !strings.Contains(undo, "nothing to revert") {
 		t.Error(undo)

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // This file tells the operator which parts of a table may not come back as they were.
@@ -27,7 +29,7 @@ func (all *caveats) add(more ...tidb.Caveat) {
 // needsClient tells whether only INSERT statements bring the rows of a caveat back.
 func needsClient(c tidb.Caveat) bool {
 	return slices.Contains([]tidb.CaveatKind{tidb.TypedJSON, tidb.RepeatedHour, tidb.GeneratedYear,
-		tidb.EmptyMember}, c.Kind)
+		tidb.EmptyMember, tidb.ForeignText}, c.Kind)
 }
 
 // allCaveats returns those of the table's definition, and those of its rows.
@@ -50,6 +52,19 @@ func (c *Cluster) Warnings(done []*Done, f Format) (lines []string) {
 	return lines
 }
 
+// noteOpaqueJSON notes a doubt for each column with values that no SQL brings back.
+func (c *Cluster) noteOpaqueJSON(t *Table, all caveats) {
+	for _, caveat := range all {
+		if caveat.Kind == tidb.OpaqueJSON {
+			d := doubtOf(t, inexactValues, "some JSON values of "+caveat.Of+" become strings")
+			d.column = caveat.Of
+			d.Next = hint.Words("all other values are right. Check the queries that rely on " +
+				"the type of these values")
+			c.note(d)
+		}
+	}
+}
+
 func (t *Table) describe(caveat tidb.Caveat, explanation string) string {
 	return t.Name() + ", " + caveat.Of + ": " + explanation
 }
@@ -62,9 +77,9 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 	}
 	switch caveat.Kind {
 	case tidb.ByZone:
-		return "a load computes it again, in the time zone " + zoneName(c.Zone) + ". If the " +
-			"application wrote in another zone, dump again with --time-zone ZONE. The load fails " +
-			"if a stored value differs"
+		return "a load computes it again, in the time zone " + rowsql.ZoneName(c.Zone) +
+			". If the application wrote in another zone, dump again with --time-zone ZONE. The " +
+			"load fails if a stored value differs"
 	case tidb.ByMode:
 		return "a load computes it again. Zero or invalid dates, weeks, divisions, negative " +
 			"unsigned numbers and AES depend on the session. If it has such values, check them"
@@ -77,18 +92,18 @@ func (c *Cluster) explain(caveat tidb.Caveat, f Format) string {
 		return "its JSON has times, bytes or unsigned numbers. Lightning and IMPORT INTO would " +
 			"change their type." + cure
 	case tidb.RepeatedHour:
-		return "some times are in an hour that " + zoneName(c.Zone) + " has twice. Lightning and " +
-			"IMPORT INTO would shift them." + cure
+		return "some times are in an hour that " + rowsql.ZoneName(c.Zone) + " has twice. " +
+			"Lightning and IMPORT INTO would shift them." + cure
 	case tidb.GeneratedYear:
 		return "the importer of TiDB 8.5 crashes at a generated YEAR." + cure
 	case tidb.EmptyMember:
 		return "CSV and IMPORT INTO cannot tell its member '' from the number 0." + cure
 	case tidb.OpaqueJSON:
 		return "its JSON has values that no SQL can make, such as those of a BLOB column. They " +
-			"come back as strings, as SELECT shows them. Check queries that rely on their type"
+			"come back as strings, as SELECT shows them"
 	case tidb.ForeignText:
-		return "some texts have characters that are not in its character set, and TiDB would " +
-			"store ? for them. First change the column to utf8mb4"
+		return "some texts have characters that are not in its character set. Lightning " +
+			"and IMPORT INTO would store ? for them." + cure
 	case tidb.MovingDate:
 		return "for rows from before its ADD COLUMN, TiDB answers the date of each read. They " +
 			"get " + c.today() + ". UPDATE them if they need another date"

@@ -46,8 +46,8 @@ type Cluster struct {
 	// collations is TiDB's new_collation_enabled: "True", "False", or "" if it is not known.
 	// noteCollation sets it while Tables reads the GC safe point.
 	collations string
-	// only is the transaction to which Only has limited a diff; nil: all transactions.
-	only *One
+	// only has the transactions to which Only or Select has limited a diff; nil: all.
+	only *filter
 	// otherKeys are the ranges that AddOtherKeys has added.
 	otherKeys []cluster.Span
 

@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // Change is how a row differs between two times.
@@ -48,31 +49,22 @@ type Changes struct {
 	Unfit                   int64 // rows that do not fit the schema: they are compared as they are
 }
 
-// eachChange calls fn for the rows of the tables that differ from an earlier snapshot, and counts
-// them in n. Without tables, it reads all keys from Lower to Upper. After Cluster.Only, it leaves
-// out the rows of other transactions.
-func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table, strict bool,
-	n *Changes, fn func(what Change, was, now *cluster.Row) error) error {
-	in, err := c.selectRows(tables)
-	if err != nil {
-		return err
-	}
-	return c.Snapshot.Changes(ctx, from.Snapshot, c.only.within(in.spans), strict,
-		func(was, now *cluster.Row) error {
-			byOtherTransaction := c.only != nil && c.only.others[string(cmp.Or(now, was).Key)]
-			switch {
-			case byOtherTransaction:
-				return nil
-			case was == nil:
-				n.Added++
-				return fn(Added, was, now)
-			case now == nil:
-				n.Deleted++
-				return fn(Deleted, was, now)
-			}
-			n.Changed++
-			return fn(Changed, was, now)
-		})
+func (n *Changes) add(what Change) {
+	*[...]*int64{Added: &n.Added, Changed: &n.Changed, Deleted: &n.Deleted}[what]++
+}
+
+// eachChange calls fn for the selected edits that have an effect, and counts them in n. See
+// eachEdit.
+func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table, n *Changes,
+	fn func(what Change, was, now *cluster.Row) error) error {
+	return c.eachEdit(ctx, from, tables, tolerateDamage, func(e edit) error {
+		what, ok := e.change()
+		if !ok {
+			return nil
+		}
+		n.add(what)
+		return fn(what, e.was, e.now)
+	})
 }
 
 // diff finds the rows of a table that differ between from and to: two views of the same stores. It
@@ -81,7 +73,23 @@ func (c *Cluster) eachChange(ctx context.Context, from *Cluster, tables []*Table
 // default. Call Tables on both views first.
 func diff(ctx context.Context, from, to *Cluster, t *Table,
 	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
-	return diffRows(ctx, from, to, t, tolerateDamage, newDecoders(from, to, t, tidb.NewRows), fn)
+	n, decoders := &Changes{}, newDecoders(from, to, t, tidb.NewRows)
+	defer func() { to.noteUnfit(t, n.Unfit) }()
+	return n, to.eachChange(ctx, from, []*Table{t}, n, func(what Change, was,
+		now *cluster.Row) error {
+		var values [2][]tidb.Value
+		for i, r := range []*cluster.Row{was, now} {
+			if r == nil {
+				continue
+			}
+			var err error
+			if values[i], err = decoders[i].Decode(r.Key, r.Value); err != nil {
+				n.Unfit++
+				values[i] = nil // a default is not what the row had
+			}
+		}
+		return fn(what, values, cmp.Or(now, was).Key)
+	})
 }
 
 // newDecoders returns the decoders for the earlier and the later rows of a table.
@@ -96,29 +104,6 @@ func newDecoders(from, to *Cluster, t *Table,
 		rows.Today = to.today()
 	}
 	return decoders
-}
-
-// diffRows is diff with the caller's decoders. If strict is set, damage is an error, and not
-// counted as Unfit.
-func diffRows(ctx context.Context, from, to *Cluster, t *Table, strict bool, decoders [2]*tidb.Rows,
-	fn func(what Change, values [2][]tidb.Value, key []byte) error) (*Changes, error) {
-	n := &Changes{}
-	defer func() { to.noteUnfit(t, n.Unfit) }()
-	return n, to.eachChange(ctx, from, []*Table{t}, strict, n, func(what Change,
-		was, now *cluster.Row) error {
-		var values [2][]tidb.Value
-		for i, r := range []*cluster.Row{was, now} {
-			if r == nil {
-				continue
-			}
-			var err error
-			if values[i], err = decoders[i].Decode(r.Key, r.Value); err != nil {
-				n.Unfit++
-				values[i] = nil // a default is not what the row had
-			}
-		}
-		return fn(what, values, cmp.Or(now, was).Key)
-	})
 }
 
 // PrintChanges prints the rows that differ, for people.
@@ -143,8 +128,8 @@ func PrintChanges(ctx context.Context, from, to *Cluster, t *Table, w io.Writer)
 			for i, c := range columns {
 				if was, now := v[earlier][i], v[later][i]; !isSameValue(was, now) {
 					// Package fmt would hold more copies of large values.
-					for _, text := range []string{" ", string(c.Name), " ", literal(was), " -> ",
-						literal(now)} {
+					for _, text := range []string{" ", string(c.Name), " ", rowsql.Literal(was),
+						" -> ", rowsql.Literal(now)} {
 						out.WriteString(text)
 					}
 				}
@@ -167,7 +152,7 @@ func columnsText(columns []*tidb.Column, values []tidb.Value, omit []bool) strin
 	var parts []string
 	for i, c := range columns {
 		if omit == nil || !omit[i] {
-			parts = append(parts, string(c.Name)+"="+literal(values[i]))
+			parts = append(parts, string(c.Name)+"="+rowsql.Literal(values[i]))
 		}
 	}
 	return strings.Join(parts, " ")

@@ -78,7 +78,7 @@ func diffAsJSON(ctx context.Context, from, to *Cluster, tables []*Table,
 	add := func(what Change, was, now *cluster.Row) error {
 		return list.add(what, nil, cmp.Or(now, was).Key, hexValue(was), hexValue(now))
 	}
-	err := to.eachChange(ctx, from, nil, tolerateDamage, counts, add)
+	err := to.eachChange(ctx, from, nil, counts, add)
 	return append(all, counts), err
 }
 

@@ -52,7 +52,10 @@ const (
 	omittedTable      Reason = "omitted-table"
 	omittedKeys       Reason = "omitted-keys"
 	splitTransactions Reason = "split-transactions"
+	laterSchema       Reason = "later-schema"
+	laterWrites       Reason = "later-writes"
 	uncheckedColumn   Reason = "unchecked-column"
+	inexactValues     Reason = "inexact-values"
 )
 
 // Doubt is one reason why an output may be incomplete, with the place and the time that it affects.
@@ -82,7 +85,7 @@ type Doubt struct {
 	flaw *Flaw
 	// isOutside marks a flaw in the keys that other applications have beside the tables.
 	isOutside bool
-	// column is the generated column of uncheckedColumn.
+	// column is that of uncheckedColumn or inexactValues.
 	column string
 }
 

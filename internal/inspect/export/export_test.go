@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/records"
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 func must(t testing.TB, err error) {
@@ -150,7 +151,7 @@ func TestDiff(t *testing.T) {
 	}
 	to, tables = open(t, shop.T2, s)
 	sql := undoText(t, from, to, tables[2])
-	comments, statements, ok := strings.Cut(sql, sqlHead)
+	comments, statements, ok := strings.Cut(sql, rowsql.Head)
 	if !ok || !strings.Contains(comments, "-- Shop.orders: 1 row is deleted, ") {
 		t.Errorf("the statements do not set the time zone, or say something else:\n%s", sql)
 	}
@@ -215,7 +216,7 @@ func TestHistoryOfLocks(t *testing.T) {
 		h.Largest[0].Puts != 1 {
 		t.Errorf("%+v", h)
 	}
-	if one, err := c.Find(t.Context(), start+5, tables); err != nil ||
+	if one, err := c.Find(t.Context(), start+5, tables, false); err != nil ||
 		one.Start != start {
 		t.Errorf("%+v, %v", one, err)
 	}

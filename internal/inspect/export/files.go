@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // Format of the rows.
@@ -201,6 +202,7 @@ func (c *Cluster) finishResults(ctx context.Context, tables []*Table,
 	}
 	c.estimateMissing(ctx, out)
 	for _, d := range out {
+		c.noteOpaqueJSON(d.Table, d.caveats)
 		if n := d.Missing.Rows; n > 0 {
 			estimate := doubtOf(d.Table, absentRange, fmt.Sprintf(
 				"about %s missing, to judge by %s",
@@ -341,11 +343,11 @@ func (f *folder) writeSchemas(c *Cluster, tables []*Table, o Options) error {
 		name := t.fileName()
 		switch {
 		case t.Info.View != nil:
-			files[name+"-schema.sql"] = sqlHead + t.Info.ViewTable()
-			files[name+"-schema-view.sql"] = sqlHead + "DROP TABLE IF EXISTS " +
+			files[name+"-schema.sql"] = rowsql.Head + t.Info.ViewTable()
+			files[name+"-schema-view.sql"] = rowsql.Head + "DROP TABLE IF EXISTS " +
 				tidb.Quote(string(t.Info.Name)) + ";\n" + t.Create()
 		case t.Info.Sequence != nil:
-			files[name+"-sequence.txt"] = sqlHead + t.Create()
+			files[name+"-sequence.txt"] = rowsql.Head + t.Create()
 		default:
 			files[name+"-import.txt"] = c.importInto(t)
 		}
@@ -377,7 +379,7 @@ func (f *folder) writeDefinitions(ctx context.Context, c *Cluster, tables []*Tab
 			continue
 		}
 		comments := strings.Join(verdict.Of(t).comments(), "")
-		if err := f.put(t.fileName()+"-schema.sql", sqlHead+comments+t.Create()); err != nil {
+		if err := f.put(t.fileName()+"-schema.sql", rowsql.Head+comments+t.Create()); err != nil {
 			return err
 		}
 	}

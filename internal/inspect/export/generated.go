@@ -5,6 +5,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // No statement can give a generated column a value: a load computes it again. In another zone or
@@ -24,11 +25,11 @@ func (c *Cluster) resultCheck(d *Done) string {
 	}
 	// TiDB has no SIGNAL, so the check fails by preparing its message as a statement.
 	message := fmt.Sprintf("generated columns differ: dump again with the --time-zone in which %s "+
-		"was written. The load has used %s", t.Name(), zoneName(c.zoneFor(t)))
-	return sqlHead + fmt.Sprintf("SET @tikv_repair=(%s);\n"+
+		"was written. The load has used %s", t.Name(), rowsql.ZoneName(c.zoneFor(t)))
+	return rowsql.Head + fmt.Sprintf("SET @tikv_repair=(%s);\n"+
 		"SET @tikv_repair_end=IF(@tikv_repair=%d,'DO 0',%s);\n"+
 		"PREPARE tikv_repair FROM @tikv_repair_end;\n", sum.Query(), d.resultSum,
-		quoteText(message))
+		rowsql.QuoteText(message))
 }
 
 // noteUnchecked notes a doubt for each generated column that no load will compare.

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // loader is the script that loads a folder.
@@ -22,7 +23,7 @@ func (c *Cluster) loadScript(tables []*Table) string {
 		checks = "1"
 	}
 	return strings.Replace(loader, "collations='' checks='' sql_mode=''",
-		"collations='"+c.collations+"' checks='"+checks+"' sql_mode='"+sqlMode+"'", 1)
+		"collations='"+c.collations+"' checks='"+checks+"' sql_mode='"+rowsql.Mode+"'", 1)
 }
 
 // Needs returns advice on the collation setting that a new cluster needs to load the dump. It
@@ -63,7 +64,9 @@ func (c *Cluster) importInto(t *Table) string {
 	}
 	session := t.session()
 	if zone := c.zoneFor(t); zone != nil {
-		session += setZone(zoneName(zone))
+		session += rowsql.SetZone(rowsql.ZoneName(zone))
 	}
 	return session + "IMPORT INTO " + t.quotedName() + " (" + strings.Join(names, ",") + ")\n"
 }
+
+func (t *Table) quotedName() string { return rowsql.QuoteTable(t.DB.Name, string(t.Info.Name)) }

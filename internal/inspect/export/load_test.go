@@ -19,6 +19,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // client logs what it gets, and answers as a new cluster does. A view fails until the view that it
@@ -106,7 +107,8 @@ func TestLoadScript(t *testing.T) {
 			into.Path != "/it's/[[]x]/shop.days.*."+string(f) {
 			t.Errorf("%s", sent)
 		}
-		if !strings.Contains(sent, sqlHead+setZone("Asia/Shanghai")+"IMPORT INTO") {
+		if !strings.Contains(sent, rowsql.Head+rowsql.AllowForeignText+
+			rowsql.SetZone("Asia/Shanghai")+"IMPORT INTO") {
 			t.Errorf("IMPORT INTO runs in the cluster's SQL mode or zone:\n%s", sent)
 		}
 		sent, said := d.load("import", 1, "COLLATIONS=False")
@@ -158,7 +160,8 @@ func TestLightningGetsZoneAndMode(t *testing.T) {
 			}
 			text := d.read("log.shop." + table + ".000000000.csv")
 			must(t, toml.Unmarshal([]byte(strings.TrimPrefix(text, "\ufeff")), &got))
-			if x := got.TiDB; x.Port != 4000 || x.Mode != sqlMode || x.Vars["time_zone"] != zone {
+			if x := got.TiDB; x.Port != 4000 || x.Mode != rowsql.Mode ||
+				x.Vars["time_zone"] != zone {
 				t.Errorf("%s gets:\n%s", table, text)
 			}
 		}

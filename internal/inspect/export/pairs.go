@@ -214,8 +214,7 @@ func appendPair(dst []byte, f Format, key []byte, r *cluster.Row) ([]byte, error
 // tables.
 func PrintKeys(ctx context.Context, from, to *Cluster, w io.Writer) (*Changes, error) {
 	out, c := bufio.NewWriter(w), &Changes{}
-	err := to.eachChange(ctx, from, nil, tolerateDamage, c, func(what Change,
-		was, now *cluster.Row) error {
+	err := to.eachChange(ctx, from, nil, c, func(what Change, was, now *cluster.Row) error {
 		shown := cmp.Or(now, was)
 		fmt.Fprintf(out, "%c %s:", changeSigns[what], mvcc.DescribeUserKey(shown.Key))
 		if what == Changed {

@@ -1,15 +1,21 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	txns "github.com/tikv-repair/tikv-repair/internal/inspect/selection"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // History counts the versions that committed in (since, until] in the rows of the tables; without
@@ -28,12 +34,21 @@ func (c *Cluster) History(ctx context.Context, since, until mvcc.TS, tables []*T
 type One struct {
 	Start, Commit mvcc.TS
 
-	keys   cluster.Span    // has all its keys that the stores have
-	others map[string]bool // keys that other transactions wrote at the same commit timestamp
+	keys  cluster.Span // has all its keys that the stores have
+	isRaw bool
+	// systemIDs has the ids under which it has written rows of TiDB's own tables.
+	systemIDs map[int64]bool
 }
 
 // Find returns the transaction that began or committed at ts, from what it wrote in the tables.
-func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, error) {
+// withSystem adds TiDB's own tables, such as those of the accounts.
+func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table, withSystem bool) (*One,
+	error) {
+	var system []*Table
+	if withSystem && tables != nil {
+		system = slices.DeleteFunc(c.All(), func(t *Table) bool { return !t.isOfSystem() })
+		tables = slices.Concat(tables, system)
+	}
 	in, err := c.selectWrites(tables)
 	if err != nil {
 		return nil, err
@@ -50,6 +65,13 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 	if err != nil {
 		return nil, err
 	}
+	// TiDB writes its own tables all the time, so such a transaction may share ts by chance.
+	systemIDs := rowIDs(slices.Values(system))
+	if others := slices.DeleteFunc(slices.Clone(h.Largest), func(t cluster.Transaction) bool {
+		return !slices.ContainsFunc(t.Tables, func(id int64) bool { return !systemIDs[id] })
+	}); len(others) > 0 {
+		h.Largest = others
+	}
 	// h.Largest has the transactions that began or committed at ts. At most one began then, and
 	// that one is meant. Otherwise, exactly one must have committed then.
 	at := slices.IndexFunc(h.Largest, func(t cluster.Transaction) bool { return t.Start == ts })
@@ -65,17 +87,19 @@ func (c *Cluster) Find(ctx context.Context, ts mvcc.TS, tables []*Table) (*One, 
 	first, _ := hex.DecodeString(t.FirstKey)
 	last, _ := hex.DecodeString(t.LastKey)
 	afterLast := append(last, 0)
-	one := &One{Start: t.Start, Commit: t.Commit, keys: c.Span(first, afterLast),
-		others: map[string]bool{}}
-	// Note the keys of other transactions with the same commit timestamp.
-	atCommit := cluster.Window{After: t.Commit - 1, Until: t.Commit, Locks: true, NoValues: true}
-	err = newest.Versions(ctx, one.within(in.spans), atCommit, func(r *cluster.Row) error {
-		if r.StartTS != one.Start {
-			one.others[string(r.Key)] = true
-		}
-		return nil
+	maps.DeleteFunc(systemIDs,
+		func(id int64, _ bool) bool { return !slices.Contains(t.Tables, id) })
+	isRaw := c.Raw == scan.RawV2 && mvcc.IsRawV2Key(first)
+	return &One{t.Start, t.Commit, c.Span(first, afterLast), isRaw, systemIDs}, nil
+}
+
+func (t *Table) isOfSystem() bool { return report.SystemDB(t.DB.Name) }
+
+// SystemTables returns those of TiDB's own tables in a view that the transaction has written.
+func (o *One) SystemTables(c *Cluster) []*Table {
+	return slices.DeleteFunc(c.All(), func(t *Table) bool {
+		return !slices.ContainsFunc(t.Info.RowIDs(), func(id int64) bool { return o.systemIDs[id] })
 	})
-	return one, err
 }
 
 func (c *Cluster) notFoundError(ts mvcc.TS, in selection) error {
@@ -90,26 +114,45 @@ func (c *Cluster) notFoundError(ts mvcc.TS, in selection) error {
 	return err
 }
 
-// within returns the parts of the spans in which the transaction has written. If o is nil, no
-// transaction was chosen, and the spans are returned unchanged.
-func (o *One) within(spans []cluster.Span) (out []cluster.Span) {
-	if o == nil {
-		return spans
-	}
+// filter limits a diff to some transactions.
+type filter struct {
+	has  func(start, commit mvcc.TS) bool
+	keys cluster.Span // has all keys that they have written
+	// isRaw marks a write of RawKV, which has no versions of transactions. Its time selects it.
+	isRaw bool
+}
+
+// within returns the parts of the spans in which the transactions may have written.
+func (f *filter) within(spans []cluster.Span) (out []cluster.Span) {
 	for _, s := range spans {
-		if s = s.Within(o.keys); !s.Empty() {
-			out = append(out, s)
-		}
+		out = append(out, s.Within(f.keys))
 	}
 	return out
 }
 
 // Only makes a diff leave out the rows of all other transactions. Incomplete still looks at all
 // rows: the transaction may have written in ranges that are absent.
-func (c *Cluster) Only(one *One) { c.only = one }
+func (c *Cluster) Only(one *One) {
+	c.only = &filter{keys: one.keys, isRaw: one.isRaw,
+		has: func(start, _ mvcc.TS) bool { return start == one.Start }}
+}
+
+// Select is Only for the transactions of --include and --exclude. It fails if one of their values
+// matches no write to the tables since an earlier view.
+func (c *Cluster) Select(ctx context.Context, from *Cluster, tables []*Table,
+	s *txns.Selection) error {
+	c.only = &filter{has: s.Has, keys: c.Span(nil, nil)}
+	in, err := c.selectWrites(tables)
+	if err != nil {
+		return err
+	}
+	err = c.eachWrite(ctx, from.T, keyrange.NonEmptyUnion(in.spans),
+		func(r *cluster.Row) { s.Has(r.StartTS, r.CommitTS) })
+	return cmp.Or(err, s.CheckAllFound())
+}
 
 // findWriters returns the start_ts of the transactions that committed in (since, T], and wrote rows
-// of the tables. After Only, that is at most one.
+// of the tables. They must pass c.only.
 func (c *Cluster) findWriters(ctx context.Context, since mvcc.TS,
 	tables []*Table) (map[mvcc.TS]bool, error) {
 	in, err := c.selectRows(tables)
@@ -118,7 +161,7 @@ func (c *Cluster) findWriters(ctx context.Context, since mvcc.TS,
 	}
 	all := map[mvcc.TS]bool{}
 	return all, c.eachWrite(ctx, since, in.spans, func(r *cluster.Row) {
-		if c.only == nil || r.StartTS == c.only.Start {
+		if c.only == nil || c.only.has(r.StartTS, r.CommitTS) {
 			all[r.StartTS] = true
 		}
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // Undo prints an SQL script for a running cluster. The script takes back the changes between two
@@ -22,7 +23,8 @@ import (
 // If one is missing, it rolls back. So a single row that somebody has written since stops the
 // entire script, and a second run changes nothing.
 //
-// The script reverts entire transactions. If that is not certain, it has no statements that write.
+// The script reverts entire transactions, and is for the newest schema. If either is not certain,
+// it has no statements that write.
 //
 // With KeepNewer, values that somebody has written since stay, and all others come back, column by
 // column. Only rows whose change touches a unique key must still exist.
@@ -37,8 +39,9 @@ type Undo struct {
 
 	KeepNewer bool
 
-	// Print sets out, which buffers the script, and foreignKeys.
+	// Print sets out, which buffers the script, and the tables and keys of the newest schema.
 	out         *bufio.Writer
+	newest      map[int64]*Table
 	foreignKeys []*foreignKey
 	// zone is that of the session at the end of the script so far.
 	zone *time.Location
@@ -52,15 +55,19 @@ type Undo struct {
 
 // Print writes the statements, and returns the changes of each table.
 func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err error) {
-	u.out, u.foreignKeys = bufio.NewWriter(w), u.To.foreignKeys()
+	if u.newest, err = u.To.newestTables(ctx); err != nil {
+		return nil, err
+	}
+	u.out, u.foreignKeys = bufio.NewWriter(w), foreignKeysOf(u.newest)
 	// Read all changes before anything is written. Keep the tables that have rows to take back.
 	var tables []*tableUndo
+	var notes []string
 	for _, t := range u.Tables {
 		x, err := u.prepare(ctx, t)
 		if err != nil {
 			return nil, err
 		}
-		done = append(done, x.count)
+		done, notes = append(done, x.count), append(notes, x.notes...)
 		if x.rows != [3]int64{} {
 			tables = append(tables, x)
 		}
@@ -74,12 +81,16 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 		return nil, err
 	}
 	u.out.WriteString(strings.Join(verdict.comments(), ""))
-	if slices.ContainsFunc(verdict.Doubts, Doubt.maySplitTransactions) {
-		u.writeRefusal()
+	if at := slices.IndexFunc(verdict.Doubts, Doubt.forbidsScript); at >= 0 {
+		u.writeRefusal(verdict.Doubts[at].Reason)
 		return done, errs.IO("write", "the output", u.out.Flush())
 	}
-	u.writeHeader(slices.Concat(u.describeScope(len(writers)), u.About, u.describeCaveats(tables)),
-		tables)
+	scope := u.describeScope(len(writers))
+	notes = append(notes, u.describeCaveats(tables)...)
+	for _, line := range notes {
+		u.Warn(line)
+	}
+	u.writeHeader(slices.Concat(scope, u.About, notes), tables)
 	if len(tables) == 0 {
 		return done, errs.IO("write", "the output", u.out.Flush())
 	}
@@ -95,7 +106,17 @@ func (u *Undo) Print(ctx context.Context, w io.Writer) (done []*Changes, err err
 		return nil, err
 	}
 	u.writeCommit()
+	if slices.ContainsFunc(tables, (*tableUndo).hasAccounts) {
+		u.out.WriteString("FLUSH PRIVILEGES;\n")
+	}
 	return done, errs.IO("write", "the output", u.out.Flush())
+}
+
+// hasAccounts tells whether TiDB reads the table into its cache of privileges.
+func (x *tableUndo) hasAccounts() bool {
+	return slices.Contains([]string{"mysql.user", "mysql.db", "mysql.tables_priv",
+		"mysql.columns_priv", "mysql.global_priv", "mysql.global_grants", "mysql.role_edges",
+		"mysql.default_roles"}, strings.ToLower(x.table.Name()))
 }
 
 // writeChanges writes the DELETEs first, and the INSERTs last: a new row may hold a unique value
@@ -129,19 +150,17 @@ func (u *Undo) writeChanges(ctx context.Context, tables []*tableUndo) error {
 // writeStatements writes one step for the changes of all tables.
 func (u *Undo) writeStatements(ctx context.Context, tables []*tableUndo, statementsOf step) error {
 	for _, x := range tables {
-		u.switchZone(x.zone)
-		batches := slices.Repeat([]statementBatch{{w: u.out}}, len(x.columns))
+		u.switchZone(x.Zone)
+		batch := rowsql.Batch{Emit: u.writeStatement}
 		err := u.eachChange(ctx, x, func(c change) {
 			for _, stmt := range statementsOf(x, c) {
-				batches[stmt.batch].add(stmt)
+				batch.Add(stmt)
 			}
 		})
 		if err != nil {
 			return err
 		}
-		for i := range batches {
-			batches[i].flush()
-		}
+		batch.Flush()
 	}
 	return nil
 }
@@ -149,13 +168,13 @@ func (u *Undo) writeStatements(ctx context.Context, tables []*tableUndo, stateme
 // switchZone gives the session a zone, unless it has it; nil is UTC.
 func (u *Undo) switchZone(zone *time.Location) {
 	if zone != u.zone {
-		u.out.WriteString(setZone(zoneName(zone)))
+		u.out.WriteString(rowsql.SetZone(rowsql.ZoneName(zone)))
 		u.zone = zone
 	}
 }
 
 // describeCaveats returns a line for each part of the tables that needs the right zone, or that
-// does not come back as it was. It also passes the lines to u.Warn.
+// does not come back as it was.
 func (u *Undo) describeCaveats(tables []*tableUndo) (lines []string) {
 	for _, x := range tables {
 		for _, caveat := range slices.Concat(x.Info.Caveats(), x.inexact) {
@@ -163,16 +182,13 @@ func (u *Undo) describeCaveats(tables []*tableUndo) (lines []string) {
 			case tidb.ByMode: // the probe tests it, and it nearly always passes
 			case tidb.GeneratedYear: // concerns only importers
 			case tidb.ByZone:
-				lines = append(lines, x.describe(caveat, "it depends on the time zone. If "+
-					zoneName(x.zone)+" does not match the rows, the script changes nothing. Then "+
-					"pass the application's zone with --time-zone ZONE"))
+				lines = append(lines, x.table.describe(caveat, "it depends on the time zone. If "+
+					rowsql.ZoneName(x.Zone)+" does not match the rows, the script changes "+
+					"nothing. Then pass the application's zone with --time-zone ZONE"))
 			default:
-				lines = append(lines, x.describe(caveat, u.To.explain(caveat, SQL)))
+				lines = append(lines, x.table.describe(caveat, u.To.explain(caveat, SQL)))
 			}
 		}
-	}
-	for _, line := range lines {
-		u.Warn(line)
 	}
 	return lines
 }
@@ -185,11 +201,15 @@ func (u *Undo) describeScope(transactions int) (lines []string) {
 			fmt.Sprintf("This reverts 1 transaction: it committed at %s = %s, and began at %s.",
 				o.Commit, o.Commit.RFC3339(), o.Start))
 	} else {
-		line := fmt.Sprintf("This reverts %s: all that committed after %s and until %s.",
-			humanize.Plural(transactions, "transaction", "transactions"), u.From.T.RFC3339(),
-			u.To.T.RFC3339())
+		which := "all"
+		if u.To.only != nil {
+			which = "the selected ones"
+		}
+		line := fmt.Sprintf("This reverts %s: %s that committed after %s and until %s.",
+			humanize.Plural(transactions, "transaction", "transactions"), which,
+			u.From.T.RFC3339(), u.To.T.RFC3339())
 		lines = append(lines, line)
-		if transactions > 1 {
+		if transactions > 1 && u.To.only == nil {
 			u.Warn(line + " --transaction reverts a single one.")
 		}
 	}
@@ -223,22 +243,22 @@ func (u *Undo) writeHeader(about []string, tables []*tableUndo) {
 				parts = append(parts, humanize.Plural(n, "row is ", "rows are ")+what)
 			}
 		}
-		say("%s: %s", x.Name(), strings.Join(parts, ", "))
+		say("%s: %s", x.table.Name(), strings.Join(parts, ", "))
 		if x.Info.AutoRandomBits > 0 {
-			random = "/*T! SET @@allow_auto_random_explicit_insert=1 */;\n"
+			random = rowsql.AllowAutoRandom
 		}
 		if x.Info.HiddenKey() {
-			hidden = "/*T! SET @@tidb_opt_write_row_id=1 */;\n"
+			hidden = rowsql.AllowRowID
 		}
 	}
-	since := "If somebody has written one of these rows since, it changes nothing and ends with an " +
-		"error."
+	since := "If somebody has written one of these rows since, it changes nothing and ends with " +
+		"an error."
 	if u.KeepNewer {
 		since = "Values that somebody has written since stay."
 	}
 	say("All of it is one transaction. %s Run it with: mysql --comments < FILE", since)
 	// Each statement must see what others have committed before it, and lock what it writes.
-	u.out.WriteString(sqlHead + random + hidden +
+	u.out.WriteString(rowsql.Head + rowsql.AllowForeignText + random + hidden +
 		"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED;\n" +
 		"/*T! SET @@tidb_txn_mode='pessimistic' */;\nSET autocommit=0;\nSTART TRANSACTION;\n" +
 		"SET @tikv_repair_why='';\n" +

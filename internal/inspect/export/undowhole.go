@@ -1,6 +1,7 @@
 package export
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // This file keeps an Undo from reverting a part of a transaction.
@@ -27,10 +29,10 @@ func (u *Undo) judge(ctx context.Context, writers map[mvcc.TS]bool) (Completenes
 	return u.To.Judge(ctx, u.Tables)
 }
 
-// maySplitTransactions is false for the doubts about rows that were read, and then left out.
-// noteSplit finds out whether those share a transaction with the reverted rows.
-func (d Doubt) maySplitTransactions() bool {
-	return !slices.Contains([]Reason{omittedTable, omittedKeys}, d.Reason)
+// forbidsScript is false for the doubts about rows that were read, and then left out or converted.
+// noteSplit finds out whether the omitted ones share a transaction with the reverted rows.
+func (d Doubt) forbidsScript() bool {
+	return !slices.Contains([]Reason{omittedTable, omittedKeys, inexactValues}, d.Reason)
 }
 
 // noteOtherKeys notes a doubt if keys of other applications have changed, which no SQL can revert.
@@ -59,8 +61,12 @@ func (u *Undo) noteSplit(ctx context.Context, writers map[mvcc.TS]bool) error {
 	if u.Selected {
 		spans = keyrange.NonEmptyUnion(c.omitted)
 	}
+	// DDL keeps its jobs in TiDB's own tables, and changes them together with the schema.
+	if !u.Selected && slices.ContainsFunc(u.Tables, (*Table).isOfSystem) {
+		spans = append(c.schemaSpans(), spans...)
+	}
 	c.consulted = append(c.consulted, spans...)
-	names := map[int64]string{}
+	names := map[int64]string{0: "the schema"}
 	for _, t := range slices.Concat(u.From.All(), c.All()) {
 		for _, id := range t.Info.RowIDs() {
 			names[id] = t.Name()
@@ -70,7 +76,8 @@ func (u *Undo) noteSplit(ctx context.Context, writers map[mvcc.TS]bool) error {
 	places := map[string]int{} // in split
 	err := c.eachWrite(ctx, u.From.T, spans, func(r *cluster.Row) {
 		id, _ := tidb.SplitRow(r.Key)
-		if id == 0 || reverted[id] || !writers[r.StartTS] {
+		isIndex := id == 0 && c.tableKeys().Has(c.Key(r.Key))
+		if isIndex || reverted[id] || !writers[r.StartTS] {
 			return
 		}
 		if names[id] == "" {
@@ -93,12 +100,14 @@ func (u *Undo) noteSplit(ctx context.Context, writers map[mvcc.TS]bool) error {
 }
 
 // writeRefusal writes a script that changes nothing, and fails.
-func (u *Undo) writeRefusal() {
-	const why = "it could revert only a part of a transaction"
+func (u *Undo) writeRefusal(reason Reason) {
+	why := cmp.Or(map[Reason]string{laterSchema: "the schema has changed since",
+		laterWrites: "it would lose the writes of other transactions"}[reason],
+		"it could revert only a part of a transaction")
 	u.Warn("the script has no statements, because " + why)
 	for _, line := range u.About {
 		u.out.WriteString(tidb.Comment(line))
 	}
 	fmt.Fprintf(u.out, "PREPARE tikv_repair FROM %s;\n",
-		quoteText("nothing was changed: this script is empty, because "+why))
+		rowsql.QuoteText("nothing was changed: this script is empty, because "+why))
 }

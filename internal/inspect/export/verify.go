@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // Undo.Print, unrelated to the command undo, writes an SQL script that takes back the changes
@@ -22,42 +23,6 @@ import (
 // A change has two sides: the earlier row, which the script restores, and the later row. A moved
 // row is one whose change touches a unique key. The script deletes it and inserts it again.
 
-// maxBatchRows is the most rows that one statement of an Undo changes or counts.
-const maxBatchRows = 100
-
-// conditionBatch joins the conditions of several rows with OR, so that one query checks them.
-type conditionBatch struct {
-	// conditions are those that add has collected since the last flush; size is their total length.
-	conditions []string
-	size       int
-	// source is the table or partition of these rows.
-	source string
-	// write is called by flush with the joined conditions and their number.
-	write func(source, where string, n int)
-}
-
-func (g *conditionBatch) add(source, condition string) {
-	if source != g.source {
-		g.flush()
-		g.source = source
-	}
-	g.conditions, g.size = append(g.conditions, condition), g.size+len(condition)
-	if len(g.conditions) == maxBatchRows || g.size > maxStatement/4 {
-		g.flush()
-	}
-}
-
-func (g *conditionBatch) flush() {
-	if len(g.conditions) > 0 {
-		g.write(g.source, "("+strings.Join(g.conditions, ") OR (")+")", len(g.conditions))
-	}
-	g.conditions, g.size = nil, 0
-}
-
-func countQuery(source, where string) string {
-	return "SELECT COUNT(*) FROM " + source + " WHERE " + where
-}
-
 // sqlTrue is the result of a condition that holds.
 const sqlTrue = 1
 
@@ -70,7 +35,7 @@ func (u *Undo) writeCheck(n int, query string) {
 // writeCause gives the checks since its last call their message. That of the first failure stays.
 func (u *Undo) writeCause(cause string) {
 	fmt.Fprintf(u.out, "SET @tikv_repair_why=IF(@tikv_repair=%d OR @tikv_repair_why<>'',"+
-		"@tikv_repair_why,%s);\n", u.wantSum, quoteText(cause))
+		"@tikv_repair_why,%s);\n", u.wantSum, rowsql.QuoteText(cause))
 }
 
 // adviseDump returns the next step for rows that no script can restore.
@@ -99,9 +64,9 @@ func (u *Undo) writeRowCheck(n int, query string) {
 }
 
 // newCounter returns a batch that calls emit with a query which counts its n rows.
-func newCounter(emit func(n int, query string)) *conditionBatch {
-	return &conditionBatch{write: func(source, where string, n int) {
-		emit(n, countQuery(source, where))
+func newCounter(emit func(n int, query string)) *rowsql.Conditions {
+	return &rowsql.Conditions{Emit: func(source, where string, n int) {
+		emit(n, rowsql.Count(source, where))
 	}}
 }
 
@@ -109,9 +74,9 @@ func newCounter(emit func(n int, query string)) *conditionBatch {
 // newer values must only exist.
 func (x *tableUndo) movedBackCondition(c change) string {
 	if x.mayMerge(c) {
-		return x.keyCondition(c, earlier)
+		return x.Finds(c.To, c.Key)
 	}
-	return x.rowCondition(c, earlier, x.compared)
+	return x.rowCondition(c, x.compared)
 }
 
 // writeMovedCheck writes a check that fails if somebody has deleted one of the n moved rows since:
@@ -127,21 +92,21 @@ func (u *Undo) writeMovedCheck(ctx context.Context, tables []*tableUndo, n int64
 		u.writeAddition("@tikv_repair_moved", query+" FOR UPDATE")
 	})
 	for _, x := range tables {
-		u.switchZone(x.zone)
+		u.switchZone(x.Zone)
 		err := u.eachChange(ctx, x, func(c change) {
 			if !x.isMoved(c) {
 				return
 			}
-			back.add(x.source(c), x.movedBackCondition(c))
+			back.Add(x.Source(c.Key), x.movedBackCondition(c))
 			if x.mayMerge(c) {
-				staying.add(x.source(c), x.keyCondition(c, later))
+				staying.Add(x.Source(c.Key), x.Finds(c.From, c.Key))
 			}
 		})
 		if err != nil {
 			return err
 		}
-		back.flush()
-		staying.flush()
+		back.Flush()
+		staying.Flush()
 	}
 	u.writeCheck(sqlTrue, fmt.Sprintf("@tikv_repair_moved=%d OR @tikv_repair_was=%d", n, n))
 	return nil
@@ -174,142 +139,77 @@ func (u *Undo) writeColumnCheck(x *tableUndo) {
 	var names []string
 	for _, c := range x.Info.Columns {
 		if c.State == tidb.Public && !c.Hidden {
-			names = append(names, quoteText(string(c.Name)))
+			names = append(names, rowsql.QuoteText(string(c.Name)))
 		}
 	}
 	u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=%d AND SUM(column_name IN (%s))=%d FROM "+
 		"information_schema.columns WHERE table_schema=%s AND table_name=%s", len(names),
-		strings.Join(names, ","), len(names), quoteText(x.DB.Name), quoteText(string(x.Info.Name))))
-	u.writeCause(x.Name() + " has other columns now, whose values would be lost. " + u.adviseDump())
+		strings.Join(names, ","), len(names), rowsql.QuoteText(x.table.DB.Name),
+		rowsql.QuoteText(string(x.Info.Name))))
+	u.writeCause(x.table.Name() + " has other columns now, whose values would be lost. " +
+		u.adviseDump())
 }
 
 // writeTableChecks writes the checks that the changed and deleted rows of a table have their
 // earlier values, and that the added rows are gone.
 func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
-	u.switchZone(x.zone)
+	u.switchZone(x.Zone)
 	there, movedBack := newCounter(u.writeRowCheck), newCounter(u.writeCheck)
-	gone := &conditionBatch{write: func(source, where string, n int) {
+	gone := &rowsql.Conditions{Emit: func(source, where string, n int) {
 		u.writeRowCheck(n, fmt.Sprintf("SELECT %d-COUNT(*) FROM %s WHERE %s", n, source, where))
 	}}
 	err := u.eachChange(ctx, x, func(c change) {
 		if x.isMoved(c) {
-			movedBack.add(x.source(c), x.movedBackCondition(c))
+			movedBack.Add(x.Source(c.Key), x.movedBackCondition(c))
 		}
 		switch {
 		case x.isMoved(c) && !x.keepNewer: // movedBack compares all its columns
-		case c.what == Changed:
-			there.add(x.source(c), x.rowCondition(c, earlier, c.changed))
-		case c.what == Deleted:
-			there.add(x.source(c), x.rowCondition(c, earlier, x.compared))
+		case c.what() == Changed:
+			there.Add(x.Source(c.Key), x.rowCondition(c, c.changed))
+		case c.what() == Deleted:
+			there.Add(x.Source(c.Key), x.rowCondition(c, x.compared))
 		// An added row must be gone. But if a restored row has the same primary key, that key must
 		// exist, and the check of the restored row covers it.
-		case !x.restoredKeys[x.keyCondition(c, later)]:
-			gone.add(x.source(c), x.keyCondition(c, later))
+		case !x.restoredKeys[x.Finds(c.From, c.Key)]:
+			gone.Add(x.Source(c.Key), x.Finds(c.From, c.Key))
 		}
 	})
-	there.flush()
-	gone.flush()
-	movedBack.flush()
+	there.Flush()
+	gone.Flush()
+	movedBack.Flush()
 	return err
 }
 
 // foreignKey is a foreign key with its tables.
 type foreignKey struct {
-	child, parent   *Table
-	columns, refers []string // in the child, and in the parent
-	changes         bool     // ON DELETE or ON UPDATE changes children
-}
-
-// has tells whether a column of a table is on one of the two sides of the foreign key.
-func (r *foreignKey) has(t *Table, c *tidb.Column) bool {
-	isColumn := func(name string) bool { return strings.EqualFold(name, string(c.Name)) }
-	return r.child.Info.ID == t.Info.ID && slices.ContainsFunc(r.columns, isColumn) ||
-		r.parent.Info.ID == t.Info.ID && slices.ContainsFunc(r.refers, isColumn)
+	rowsql.ForeignKey
+	child, parent *Table
+	changes       bool // ON DELETE or ON UPDATE changes children
 }
 
 // writeForeignKeyChecks writes the checks that the script leaves no child row without its parent.
-// The server's own checks are off: they would depend on the order of the statements, and CASCADE
-// would delete other rows.
 func (u *Undo) writeForeignKeyChecks(ctx context.Context, tables []*tableUndo) error {
 	for _, fk := range u.foreignKeys {
-		var notNull, joinOn []string
-		for i, c := range fk.columns {
-			column := "c." + tidb.Quote(c)
-			notNull = append(notNull, column+" IS NOT NULL")
-			joinOn = append(joinOn, "p."+tidb.Quote(fk.refers[i])+"="+column)
-		}
-		// seen saves repeated checks. It is bounded to save memory: a repetition does no harm.
-		const maxSeen = 1 << 20
-		seen := map[string]bool{}
-		orphans := &conditionBatch{write: func(child, where string, _ int) {
-			u.writeCheck(sqlTrue, fmt.Sprintf("SELECT COUNT(*)=0 FROM %s AS c WHERE (%s) AND %s "+
-				"AND NOT EXISTS (SELECT 1 FROM %s AS p WHERE %s)", child, where,
-				strings.Join(notNull, " AND "), fk.parent.quotedName(),
-				strings.Join(joinOn, " AND ")))
+		before := u.wantSum
+		children := &rowsql.Conditions{Emit: func(source, where string, _ int) {
+			u.writeCheck(sqlTrue, "SELECT ("+fk.Orphans(source, where)+")=0")
 		}}
 		for _, x := range tables {
-			// Check only the child rows that the script can affect. addConditions selects them by
-			// the values that one side of each change has in the named columns.
-			addConditions := func(side int, names []string) error {
-				return u.eachChange(ctx, x, func(c change) {
-					condition, ok := fk.condition(x.columns, c, side, names)
-					if !ok || seen[condition] {
-						return
-					}
-					orphans.add(fk.child.quotedName(), condition)
-					if len(seen) < maxSeen {
-						seen[condition] = true
-					}
-				})
+			if !fk.HasChild(x.Table) && !fk.HasParent(x.Table) {
+				continue
 			}
-			if x.Table.Info.ID == fk.child.Info.ID { // a restored child needs its parent
-				if err := addConditions(earlier, fk.columns); err != nil {
-					return err
-				}
-			}
-			if x.Table.Info.ID == fk.parent.Info.ID { // no child may refer to a removed value
-				if err := addConditions(later, fk.refers); err != nil {
-					return err
-				}
+			err := u.eachChange(ctx, x, func(c change) { fk.Watch(x.Table, c.Change, children) })
+			if err != nil {
+				return err
 			}
 		}
-		orphans.flush()
-		if len(seen) > 0 {
+		children.Flush()
+		if u.wantSum > before {
 			u.writeCause("a row of " + fk.child.Name() + " would be missing its parent in " +
 				fk.parent.Name() + ". Restore a deleted parent first, or delete the newer child")
 		}
 	}
 	return nil
-}
-
-// condition returns the SQL condition for the child rows that refer to the values of c in the named
-// columns. The script restores the values of the side earlier, and removes those of later. ok is
-// false if the change cannot affect the foreign key.
-func (r *foreignKey) condition(columns []*tidb.Column, c change, side int,
-	names []string) (condition string, ok bool) {
-	values := c.values[side]
-	if values == nil {
-		return "", false
-	}
-	parts, differs := []string{}, c.what != Changed
-	for i, n := range names {
-		at := slices.IndexFunc(columns, func(c *tidb.Column) bool {
-			return strings.EqualFold(string(c.Name), n)
-		})
-		if at < 0 { // a virtual column: any child may be meant
-			differs = true
-			continue
-		}
-		if values[at].Form == tidb.Null {
-			return "", false
-		}
-		differs = differs || c.differs(at, columns[at])
-		parts = append(parts, "c."+tidb.Quote(r.columns[i])+"="+literal(values[at]))
-	}
-	if len(parts) == 0 {
-		parts = []string{"TRUE"}
-	}
-	return strings.Join(parts, " AND "), differs
 }
 
 // cascadedTables names the other tables whose rows change with those of the given tables, by ON
@@ -319,7 +219,7 @@ func (c *Cluster) cascadedTables(tables []*Table) (names []string) {
 	for _, t := range tables {
 		given[t.Info.ID] = true
 	}
-	for _, r := range c.foreignKeys() {
+	for _, r := range foreignKeysOf(c.tables) {
 		if given[r.parent.Info.ID] && !given[r.child.Info.ID] && r.changes &&
 			!slices.Contains(names, r.child.Name()) {
 			names = append(names, r.child.Name())
@@ -328,10 +228,10 @@ func (c *Cluster) cascadedTables(tables []*Table) (names []string) {
 	return names
 }
 
-// foreignKeys returns the foreign keys that TiDB enforces.
-func (c *Cluster) foreignKeys() (out []*foreignKey) {
+// foreignKeysOf returns the foreign keys that TiDB enforces.
+func foreignKeysOf(tables map[int64]*Table) (out []*foreignKey) {
 	byName := map[string]*Table{}
-	for _, t := range c.tables {
+	for _, t := range tables {
 		byName[strings.ToLower(t.Name())] = t
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
@@ -340,8 +240,9 @@ func (c *Cluster) foreignKeys() (out []*foreignKey) {
 			db := cmp.Or(string(f.RefSchema), t.DB.Name)
 			parent := byName[strings.ToLower(db+"."+string(f.RefTable))]
 			if f.Enforced() && parent != nil && len(f.Columns) == len(f.RefColumns) {
-				out = append(out, &foreignKey{t, parent, toStrings(f.Columns),
-					toStrings(f.RefColumns), f.Changes()})
+				key := rowsql.ForeignKey{Child: t.quotedName(), Parent: parent.quotedName(),
+					Columns: toStrings(f.Columns), Refers: toStrings(f.RefColumns)}
+				out = append(out, &foreignKey{key, t, parent, f.Changes()})
 			}
 		}
 	}

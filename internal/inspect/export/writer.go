@@ -15,16 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
-
-// sqlHead prepares a session. Strings are UTF-8, whatever the character set of their column, and
-// times are in UTC.
-const sqlHead = "/*!40014 SET FOREIGN_KEY_CHECKS=0*/;\n/*!40101 SET NAMES utf8mb4*/;\n" +
-	"/*!40103 SET TIME_ZONE='+00:00'*/;\n" +
-	"/*!40101 SET SQL_MODE='" + sqlMode + "'*/;\n"
-
-// sqlMode lets a server take each value that a row can have.
-const sqlMode = "NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES"
 
 // maxStatement is the size of an INSERT after which a new one begins.
 const maxStatement = 1 << 20
@@ -35,10 +27,11 @@ const meterStep = 1000
 // session returns the statements that prepare a session for rows of the table. In files with rows,
 // TiDB Lightning takes comments and INSERT only.
 func (t *Table) session() string {
+	head := rowsql.Head + rowsql.AllowForeignText
 	if t.Info.AutoRandomBits > 0 {
-		return sqlHead + "/*T! SET @@allow_auto_random_explicit_insert=1 */;\n"
+		return head + rowsql.AllowAutoRandom
 	}
-	return sqlHead
+	return head
 }
 
 // writer writes the rows of one table.
@@ -71,7 +64,7 @@ func (c *Cluster) newWriter(t *Table, opts Options, w, unfit io.Writer) *writer 
 	rows := tidb.NewRows(t.Info)
 	rows.ForSQL, rows.Today, rows.Zone = f == SQL, c.today(), c.zoneFor(t)
 	result := &writer{out: bufio.NewWriterSize(w, 256<<10), unfit: unfit, format: f,
-		rows: rows, meter: opts.Meter, zone: zoneName(rows.Zone), sessionZone: utcOffset}
+		rows: rows, meter: opts.Meter, zone: rowsql.ZoneName(rows.Zone), sessionZone: rowsql.UTC}
 	result.results, _ = tidb.NewResultSum(t.Info)
 	var names, quoted []string
 	for _, c := range result.rows.Columns {
@@ -160,7 +153,7 @@ func (w *writer) switchZone(zone string) {
 	if w.size > 0 {
 		w.buf, w.size = append(w.buf, ";\n"...), 0
 	}
-	w.buf, w.sessionZone = append(w.buf, setZone(zone)...), zone
+	w.buf, w.sessionZone = append(w.buf, rowsql.SetZone(zone)...), zone
 }
 
 // finish ends the open INSERT, and flushes the output.

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 	_ "time/tzdata" // the container image has no zones
 
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // TiDB computes generated columns in the time zone of the session that writes a row. The files have
@@ -31,29 +31,8 @@ func ParseZone(name string) (*time.Location, error) {
 	return zone, nil
 }
 
-// utcOffset stands for UTC in SQL: not every server knows the names of zones.
-const utcOffset = "+00:00"
-
-// zoneName returns a zone as SET TIME_ZONE takes it; nil is UTC.
-func zoneName(zone *time.Location) string {
-	if name := zone.String(); name != "UTC" && name != "Etc/UTC" {
-		return name
-	}
-	return utcOffset
-}
-
-// setZone returns the statement that gives the session a zone.
-func setZone(name string) string { return "/*!40103 SET TIME_ZONE='" + name + "'*/;\n" }
-
-// zoneFor returns the zone in which a session must write the rows of a table. Most tables can have
-// UTC, for which it returns nil. That is the safest zone, because it repeats no hour.
-func (c *Cluster) zoneFor(t *Table) *time.Location {
-	isByZone := func(caveat tidb.Caveat) bool { return caveat.Kind == tidb.ByZone }
-	if zoneName(c.Zone) == utcOffset || !slices.ContainsFunc(t.Info.Caveats(), isByZone) {
-		return nil
-	}
-	return c.Zone
-}
+// zoneFor returns the zone in which a session must write the rows of a table; nil: UTC.
+func (c *Cluster) zoneFor(t *Table) *time.Location { return rowsql.ZoneFor(t.Info, c.Zone) }
 
 // UseZone sets c.Zone. For nil, it takes the default of the cluster, or else UTC. Call it after
 // Tables or Given.
