@@ -126,6 +126,12 @@ real: build ## let real PD and TiKV judge the repairs (Linux; the servers of tiu
 	cd $(REAL) && go test -vet=off -count=1 -timeout 0 -v -parallel $(JOBS) -run '$(value RUN)' . -seeds '$(SEEDS)' $(ARGS) \
 		| grep --line-buffered -vE '^=== (RUN|PAUSE|CONT)'
 
+# Without CASES, it plays 1,000 seeds, or a sample of 100. TIKV_REPAIR_TOOL names another binary.
+CASES ?=
+.PHONY: rows
+rows: ## let MariaDB judge reenter, --revert and the script of diff on generated schemas (mariadb-server; CASES=1-300)
+	TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -v -run '$(value RUN)' ./tests/rowjudge -seeds '$(CASES)' $(ARGS)
+
 # Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash".
 SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.(Sampled?|Takes|Every|Some|Long)\(|testing\.Short\(' * \
 	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')

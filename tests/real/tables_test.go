@@ -5,50 +5,11 @@ import (
 	"math/rand"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/tests/rowjudge"
 )
 
 // This file makes the tables of the round trip from a seed.
-
-// sqlType is a type of column, with values that all differ.
-type sqlType struct {
-	name   string
-	values []string
-	added  string // a default for ADD COLUMN
-}
-
-func typeOf(name, added, values string) sqlType {
-	return sqlType{name, append(strings.Split(values, " | "), "NULL"), added}
-}
-
-var sqlTypes = []sqlType{
-	typeOf("bigint unsigned", "7", "0 | 18446744073709551615 | 9223372036854775808"),
-	typeOf("mediumint", "'1.6'", "-8388608 | 0 | 65536"),
-	typeOf("float", "0.1", "0.1 | 1e-45 | 3.402823466e38 | 16777217 | 7.038530691851209e-26"),
-	typeOf("double", "1e20", "0.1 | 5e-324 | -1.7976931348623157e308"),
-	typeOf("double(12,0)", "2.6", "2.6 | -7 | 0"),
-	typeOf("decimal(40,20)", "1.005", "0 | -0.00000000000000000001 | 99999999999999999999.5"),
-	typeOf("bit(13)", "300", "0 | 49 | 8191"),
-	typeOf("year", "5", "0 | 1901 | 2000"),
-	typeOf("date", "(CURRENT_DATE)", "'0000-00-00' | '2023-02-31' | '2023-05-00' | '9999-12-31'"),
-	typeOf("datetime(3)", "CURRENT_TIMESTAMP(3)", "'0000-00-00' | '2024-03-31 02:30:00.5'"),
-	typeOf("timestamp(6) NULL", "'2021-01-02 03:04:05'",
-		"'0000-00-00' | '2024-10-27 00:17:00.25+00:00' | '2038-01-19 03:14:07+00:00'"),
-	typeOf("time(2)", "1234", "'-838:59:59' | '-00:00:00.01' | 0"),
-	typeOf("varchar(30) COLLATE utf8mb4_general_ci", "'CURRENT_DATE'",
-		`'ann' | 'ANN' | 'ann ' | '' | '\\N' | '😀*/;\'"\0\r\n'`),
-	typeOf("varchar(9) CHARSET gbk", "'山'", "'ann' | 'ANN' | '河流'"),
-	typeOf("varchar(9) CHARSET latin1", "'x'", "'a' | 'a ' | 'é' | x'e9ff41'"),
-	typeOf("binary(3)", "'x'", "'' | x'ff00' | x'5c4e'"),
-	typeOf("blob", "NULL", "'' | x'00ff0d0a225c27fe801a'"),
-	typeOf("enum('a','','it''s')", "''", "0 | 1 | 2 | 3"),
-	typeOf("enum('2','','0')", "'0'", "0 | 1 | 2 | 3"),
-	typeOf("set('','x','y')", "'y'", "0 | 1 | 3 | 6"),
-	typeOf("json", "NULL", `'null' | '{"a":[1,1.0,1e20,"*/"]}' | '"2024-03-17"'`),
-	typeOf("json", "NULL", `'"2024-03-17"' | CAST(DATE'2024-03-17' AS JSON) | `+
-		`JSON_OBJECT('*/ \'é', JSON_ARRAY(TIME'-17:00:01', x'ff00', CAST(5 AS unsigned))) | `+
-		`JSON_OBJECT('at', TIMESTAMP'2024-03-17 01:02:03.5', '', CAST('a' AS binary(2)))`),
-	typeOf("vector", "NULL", "'[]' | '[0.1,-17]' | '[1e-40,1e30]'"),
-}
 
 // All tables have the columns id, mark and at. The keys and the generated columns use these.
 var (
@@ -72,10 +33,6 @@ var (
 		"KEY g ((MD5(at)))",
 		"g decimal(20,9) AS (mark/7) STORED",
 	}
-	zones = []string{"+08:00", "Europe/Berlin", "-03:30", "+00:00", "America/New_York"}
-	// moments are local times near midnight, and in the hours that two of the zones repeat.
-	moments = []string{"'2024-05-17 00:30:00'", "'2024-01-17 23:30:00'", "'2024-10-27 02:17:00'",
-		"'2024-11-03 01:17:00'", "NULL"}
 	// sequences has options, by the number of values that are drawn.
 	sequences = []string{"START WITH 9", "START WITH 7 INCREMENT BY 3 CACHE 10",
 		"INCREMENT BY -2 MINVALUE -99 MAXVALUE 9 START WITH 9 NOCACHE",
@@ -102,7 +59,8 @@ type seededTable struct {
 
 func newSeededDatabase(seed int) *seededDatabase {
 	r := rand.New(rand.NewSource(int64(seed)))
-	d := &seededDatabase{name: fmt.Sprint("seed", seed), zone: zones[seed%len(zones)]}
+	d := &seededDatabase{name: fmt.Sprint("seed", seed),
+		zone: rowjudge.Zones[seed%len(rowjudge.Zones)]}
 	for i, extra := range extras {
 		d.tables = append(d.tables, newSeededTable(r, fmt.Sprint("t", i), extra))
 	}
@@ -125,12 +83,12 @@ func newSeededTable(r *rand.Rand, name, extra string) *seededTable {
 		t.statements = append(t.statements, fmt.Sprintf(format, args...))
 	}
 	// types has the type of the columns c0, c1, and so on.
-	var types []sqlType
+	var types []rowjudge.Type
 	insert := func(id uint64) string {
 		s := fmt.Sprintf("INSERT INTO %s SET id=%d, mark=%d, at=%s", name, id, id%100,
-			pick(r, moments))
+			pick(r, rowjudge.Moments))
 		for i, ty := range types {
-			s += fmt.Sprintf(", c%d=%s", i, pick(r, ty.values))
+			s += fmt.Sprintf(", c%d=%s", i, pick(r, ty.Values))
 		}
 		return s
 	}
@@ -139,8 +97,8 @@ func newSeededTable(r *rand.Rand, name, extra string) *seededTable {
 	onUpdate := pick(r, []string{"", "", " ON UPDATE CURRENT_TIMESTAMP"})
 	columns := []string{key, "old int DEFAULT 1, mark int, at timestamp NULL" + onUpdate, extra}
 	for i := range 2 + r.Intn(4) {
-		types = append(types, pick(r, sqlTypes))
-		columns = append(columns, fmt.Sprintf("c%d %s", i, types[i].name))
+		types = append(types, pick(r, rowjudge.Types))
+		columns = append(columns, fmt.Sprintf("c%d %s", i, types[i].Name))
 	}
 	options := pick(r, []string{"", "PARTITION BY HASH (id) PARTITIONS 2",
 		"TTL=at+INTERVAL '99:6' YEAR_MONTH TTL_ENABLE='OFF'"})
@@ -148,8 +106,8 @@ func newSeededTable(r *rand.Rand, name, extra string) *seededTable {
 	for id := range uint64(4) {
 		do("%s", insert(id+1))
 	}
-	added := pick(r, sqlTypes)
-	do("ALTER TABLE %s ADD c%d %s DEFAULT %s %s", name, len(types), added.name, added.added,
+	added := pick(r, rowjudge.Types)
+	do("ALTER TABLE %s ADD c%d %s DEFAULT %s %s", name, len(types), added.Name, added.Added,
 		pick(r, []string{"", "FIRST"}))
 	types = append(types, added)
 	do("ALTER TABLE %s %s", name, pick(r, []string{"DROP old", "MODIFY old bigint",
@@ -162,10 +120,10 @@ func newSeededTable(r *rand.Rand, name, extra string) *seededTable {
 
 	// Each UPDATE assigns at. If ON UPDATE did, TiDB 8.5 would leave the index of g wrong.
 	i := r.Intn(len(types))
-	values := slices.Clone(types[i].values)
+	values := slices.Clone(types[i].Values)
 	r.Shuffle(len(values), func(a, b int) { values[a], values[b] = values[b], values[a] })
 	update := fmt.Sprintf("UPDATE %s SET mark=mark+10, c%d=%s, at=%s", name, i, values[0],
-		pick(r, []string{"at", pick(r, moments)}))
+		pick(r, []string{"at", pick(r, rowjudge.Moments)}))
 	t.wrong = pick(r, []string{update, update, update, "DELETE FROM " + name + " WHERE id>1",
 		"UPDATE " + name + " SET id=id+11, at=at", insert(6)})
 	if t.wrong == update && r.Intn(3) > 0 {

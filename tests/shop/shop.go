@@ -198,8 +198,10 @@ type writer struct {
 	ov *rocks.Overlay
 }
 
-// write adds a version of a key; nil deletes it.
-func (w *writer) write(key, value []byte, at mvcc.TS) {
+func (w *writer) write(key, value []byte, at mvcc.TS) { AddVersion(w.t, w.ov, key, value, at) }
+
+// AddVersion adds a version of a key; nil deletes it. Its transaction has begun just before.
+func AddVersion(t testing.TB, ov *rocks.Overlay, key, value []byte, at mvcc.TS) {
 	rec := mvcc.Write{Type: mvcc.WritePut, StartTS: at - 1}
 	switch {
 	case value == nil:
@@ -207,12 +209,13 @@ func (w *writer) write(key, value []byte, at mvcc.TS) {
 	case len(value) < 256:
 		rec.ShortValue, rec.HasShortValue = value, true
 	default:
-		must(w.t, w.ov.Add(scan.CFDefault, ikey.KindPut, mvcc.DataKey(key, at-1), value))
+		must(t, ov.Add(scan.CFDefault, ikey.KindPut, mvcc.DataKey(key, at-1), value))
 	}
-	must(w.t, w.ov.Add(scan.CFWrite, ikey.KindPut, mvcc.DataKey(key, at), rec.Append(nil)))
+	must(t, ov.Add(scan.CFWrite, ikey.KindPut, mvcc.DataKey(key, at), rec.Append(nil)))
 }
 
-func schemaKey(name, field string) []byte {
+// SchemaKey returns the key of a field in a hash of the schema.
+func SchemaKey(name, field string) []byte {
 	key := binary.BigEndian.AppendUint64(mvcc.EncodeBytes([]byte("m"), []byte(name)), 'h')
 	return mvcc.EncodeBytes(key, []byte(field))
 }
@@ -281,24 +284,24 @@ func Add(t testing.TB, mem *vfs.MemFS) {
 
 func addTo(w *writer) {
 	t := w.t
-	w.write(schemaKey("DBs", "DB:2"), []byte(`{"id":2,"db_name":{"O":"Shop","L":"shop"},
+	w.write(SchemaKey("DBs", "DB:2"), []byte(`{"id":2,"db_name":{"O":"Shop","L":"shop"},
 		"charset":"utf8mb4","collate":"utf8mb4_bin","state":5}`), Begin)
-	w.write(schemaKey("DB:2", "Table:9000"), schema(t), Begin)
-	w.write(schemaKey("DB:2", "TID:9000"), []byte("5000"), Begin)
+	w.write(SchemaKey("DB:2", "Table:9000"), schema(t), Begin)
+	w.write(SchemaKey("DB:2", "TID:9000"), []byte("5000"), Begin)
 	// The key of items has its columns, and its rows are stored under the ids of the partitions.
-	w.write(schemaKey("DB:2", "Table:9100"), []byte(items), Begin+1000)
+	w.write(SchemaKey("DB:2", "Table:9100"), []byte(items), Begin+1000)
 	for _, n := range []uint64{4, 7} {
 		w.write(itemKey(9101+int64(n%2), n), row(nil), T1)
 	}
-	w.write(schemaKey("DB:2", "Table:9200"), []byte(view), Begin)
-	w.write(schemaKey("DB:2", "Table:9300"), []byte(sequence), Begin)
-	w.write(schemaKey("DB:2", "SID:9300"), []byte("3000"), Begin)
-	w.write(schemaKey("Policies", "Policy:1"), []byte("\x00"+`{"id":1,"name":{"O":"East",
+	w.write(SchemaKey("DB:2", "Table:9200"), []byte(view), Begin)
+	w.write(SchemaKey("DB:2", "Table:9300"), []byte(sequence), Begin)
+	w.write(SchemaKey("DB:2", "SID:9300"), []byte("3000"), Begin)
+	w.write(SchemaKey("Policies", "Policy:1"), []byte("\x00"+`{"id":1,"name":{"O":"East",
 		"L":"east"},"state":5,"primary_region":"east","regions":"east,west"}`), Begin)
-	w.write(schemaKey("DBs", "DB:1"), []byte(`{"id":1,"db_name":"mysql","state":5}`), Begin)
-	w.write(schemaKey("DB:1", "Table:20"), []byte(statistics), Begin)
+	w.write(SchemaKey("DBs", "DB:1"), []byte(`{"id":1,"db_name":"mysql","state":5}`), Begin)
+	w.write(SchemaKey("DB:1", "Table:20"), []byte(statistics), Begin)
 	w.write(rowKey(20, 1), row([]Cell{{stored: le(8, Orders)}, {stored: le(2, Counted)}}), Begin)
-	w.write(schemaKey("DB:1", "Table:21"), []byte(variables), Begin)
+	w.write(SchemaKey("DB:1", "Table:21"), []byte(variables), Begin)
 	w.write(rowKey(21, 1), row([]Cell{{stored: []byte("tikv_gc_safe_point")},
 		{stored: []byte("20261121-11:00:00.000 +0800")}}), T3) // that is Begin
 	w.dropped()
@@ -317,12 +320,12 @@ func addTo(w *writer) {
 func (w *writer) dropped() {
 	// Of the table old, only the list of finished changes knows.
 	gone := bytes.ReplaceAll(schema(w.t), []byte(`"orders"`), []byte(`"old"`))
-	w.write(schemaKey("DDLJobHistory", "\x00\x00\x00\x00\x00\x00\x00\x47"), fmt.Appendf(nil,
+	w.write(SchemaKey("DDLJobHistory", "\x00\x00\x00\x00\x00\x00\x00\x47"), fmt.Appendf(nil,
 		`{"id":71,"type":4,"schema_id":2,"schema_name":"Shop","table_id":8000,
 		"binlog":{"TableInfo":%s}}`, gone), Begin)
 	w.write(rowKey(8000, 5), row(Cells), Begin)
 	// DROP DATABASE leaves no change for each table.
-	db, table := schemaKey("DBs", "DB:3"), schemaKey("DB:3", "Table:8100")
+	db, table := SchemaKey("DBs", "DB:3"), SchemaKey("DB:3", "Table:8100")
 	w.write(db, []byte(`{"id":3,"db_name":"Gone","state":5}`), Begin)
 	w.write(table, []byte(`{"id":8100,"name":"things","state":5,"cols":[{"id":2,"name":"a",
 		"state":5,"type":{"Tp":3,"Flen":11}}]}`), Begin)
@@ -330,7 +333,7 @@ func (w *writer) dropped() {
 	w.write(table, nil, T1)
 	w.write(rowKey(8100, 1), row([]Cell{{stored: le(1, 11)}}), Begin)
 	// TRUNCATE PARTITION gives the partition another id.
-	w.write(schemaKey("DB:2", "Table:9100"), bytes.ReplaceAll([]byte(items), []byte("9102"),
+	w.write(SchemaKey("DB:2", "Table:9100"), bytes.ReplaceAll([]byte(items), []byte("9102"),
 		[]byte("9103")), Begin)
 	w.write(itemKey(9103, 3), row(nil), Begin)
 }
@@ -340,8 +343,8 @@ const Keyspace = 5
 
 func (w *writer) keyspace() {
 	in := func(user []byte) []byte { return append(mvcc.KeyspacePrefix(Keyspace), user...) }
-	w.write(in(schemaKey("DBs", "DB:2")), []byte(`{"id":2,"db_name":"Space","state":5}`), Begin)
-	w.write(in(schemaKey("DB:2", "Table:9000")), schema(w.t), Begin)
+	w.write(in(SchemaKey("DBs", "DB:2")), []byte(`{"id":2,"db_name":"Space","state":5}`), Begin)
+	w.write(in(SchemaKey("DB:2", "Table:9000")), schema(w.t), Begin)
 	w.write(in(rowKey(Orders, 3)), row(Cells), T1)
 }
 
