@@ -58,6 +58,8 @@ func DecodeText(from io.Reader) (text io.Reader, err error) {
 // a binary file, without reading the rest.
 func ReadText(fs FS, name string, limit int64) ([]byte, error) {
 	return readText(fs, name, limit, func(head []byte) error {
+		// MySQL ends the PEM files that it generates with a zero byte.
+		head = bytes.TrimSuffix(head, []byte("-----\n\x00"))
 		if i := bytes.IndexByte(head, 0); i >= 0 {
 			return wrongFileError(name, fmt.Sprintf("this is not a text: line %d has a zero byte",
 				LineAt(head, int64(i))))

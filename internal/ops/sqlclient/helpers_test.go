@@ -57,7 +57,8 @@ func writeCertificate(t *testing.T) (cert, key string) {
 	keyDER, err := x509.MarshalPKCS8PrivateKey(private)
 	check(t, err)
 	write := func(kind string, der []byte) string {
-		return writeFile(t, string(pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})))
+		text := pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
+		return writeFile(t, string(text)+"\x00") // as MySQL 8 generates it
 	}
 	return write("CERTIFICATE", certDER), write("PRIVATE KEY", keyDER)
 }
