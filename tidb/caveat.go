@@ -45,6 +45,9 @@ const (
 	MovingDate CaveatKind = "moving-date"
 	// EmptyMember is a value of an ENUM or SET with an empty member. Only its number identifies it.
 	EmptyMember CaveatKind = "empty-member"
+	// NoMember is the number 0 in an ENUM, which a server takes only without a strict SQL mode.
+	// Only DecodeJSON notes it.
+	NoMember CaveatKind = "no-member"
 	// RepeatedHour is a TIMESTAMP that a session in Rows.Zone takes for another one, because the
 	// clocks have shown this time twice.
 	RepeatedHour CaveatKind = "repeated-hour"

@@ -102,7 +102,7 @@ func (c *Column) Mixes(v Value) bool {
 		return strings.HasPrefix(t.Charset, "utf8") && utf8.Valid(v.Data)
 	case t.isString():
 		return v.Form == Binary
-	case t.Tp == typeEnum || t.Tp == typeSet || t.Tp == typeJSON:
+	case t.hasMembers() || t.Tp == typeJSON:
 		return v.Form == Text
 	}
 	return false

@@ -219,6 +219,13 @@ func ddlJob(meta []byte) *Job {
 		Table: qualifiedName(x.Schema, x.Table)}
 }
 
+// ParseDiff reads the value of a meta key Diff:N, which each step of a DDL job writes. action is ""
+// if it is not known.
+func ParseDiff(value []byte) (action string, tableID int64) {
+	job := ddlJob(value) // a job has these two in the same fields
+	return job.Action, job.TableID
+}
+
 func qualifiedName(db, table string) string {
 	if db == "" || table == "" {
 		return db + table

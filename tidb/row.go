@@ -48,7 +48,8 @@ type Rows struct {
 
 	// ForSQL makes Decode return what a server needs for TypedJSON and for an EmptyMember: an
 	// Expression, and a Number. Otherwise each value is as a client shows it.
-	ForSQL bool
+	// NumbersMembers does that only for an EmptyMember.
+	ForSQL, NumbersMembers bool
 	// Today is the date, as 2006-01-02, for a MovingDate. Zone is that of the session which will
 	// write the rows; nil: UTC.
 	Today string
@@ -63,6 +64,8 @@ type Rows struct {
 	inKey []int
 	// absent has the value of each column for rows that lack it.
 	absent []Value
+	// positions has the place of each column by its name. DecodeJSON sets it.
+	positions map[string]int
 
 	// The other fields are scratch space that each Decode overwrites. values is its result, and buf
 	// has the bytes of the decoded values. row is the row's value, and handle has the parts of its
@@ -81,6 +84,13 @@ func NewRows(t *TableInfo) *Rows {
 // NewStoredRows is NewRows with the generated columns that are STORED.
 func NewStoredRows(t *TableInfo) *Rows {
 	return newRows(t, func(c *Column) bool { return c.Generated == "" || c.Stored })
+}
+
+// NewNamedRows is NewRows for only the columns with some names.
+func NewNamedRows(t *TableInfo, names []string) *Rows {
+	return newRows(t, func(c *Column) bool {
+		return c.Generated == "" && slices.Contains(names, string(c.Name))
+	})
 }
 
 func newRows(t *TableInfo, isWanted func(*Column) bool) *Rows {
@@ -208,7 +218,7 @@ func (r *Rows) value(c *Column, inKey int, absent Value) (Value, error) {
 	}
 	if n, isShared := c.Type.numberOfEmptyText(); isShared && d.u != n {
 		r.note(c, EmptyMember)
-		if r.ForSQL {
+		if r.ForSQL || r.NumbersMembers {
 			v = Value{Number, r.keep(strconv.AppendUint(r.buf, d.u, 10))}
 		}
 	}

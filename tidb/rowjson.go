@@ -10,7 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file gives a row of a table its form in JSON, for diff and for receipts.
+// This file gives a row of a table its form in JSON, for diff and for the deleted-rows file.
 
 // JSONRow is a JSON object with the values of a row, sorted by the names of their columns. It is
 // encoded at once, because a map is too slow for millions of rows.
@@ -31,13 +31,15 @@ type JSONEncoder []field
 type field struct {
 	name   []byte
 	column int
+	// hasMembers is true for an ENUM and a SET.
+	hasMembers bool
 }
 
 // NewJSONEncoder returns the encoder for some columns.
 func NewJSONEncoder(columns []*Column) JSONEncoder {
 	e := make(JSONEncoder, len(columns))
 	for i, c := range columns {
-		e[i] = field{append(AppendJSONString(nil, []byte(c.Name)), ':'), i}
+		e[i] = field{append(AppendJSONString(nil, []byte(c.Name)), ':'), i, c.Type.hasMembers()}
 	}
 	slices.SortFunc(e,
 		func(a, b field) int { return cmp.Compare(columns[a.column].Name, columns[b.column].Name) })
@@ -51,7 +53,12 @@ func (e JSONEncoder) Append(b []byte, values []Value) []byte {
 		if n > 0 {
 			b = append(b, ',')
 		}
-		b = appendValue(append(b, f.name...), values[f.column])
+		b = append(b, f.name...)
+		if v := values[f.column]; f.hasMembers && v.Form == Number { // a string would be a member
+			b = append(b, v.Data...)
+		} else {
+			b = appendValue(b, v)
+		}
 	}
 	return append(b, '}')
 }

@@ -129,6 +129,8 @@ func (t *FieldType) has(flag uint64) bool { return t.Flag&flag != 0 }
 // isText tells whether the values are strings in a character set.
 func (t *FieldType) isText() bool { return t.isString() && t.Charset != "binary" }
 
+func (t *FieldType) hasMembers() bool { return t.Tp == typeEnum || t.Tp == typeSet }
+
 func (t *FieldType) hasDate() bool {
 	return t.Tp == typeDate || t.Tp == typeDatetime || t.Tp == typeTimestamp
 }
