@@ -17,6 +17,7 @@ import (
 // Each version is one line of JSON, with these fields in this order. Those in brackets can be
 // absent. docs/runbooks/deleted-rows.md explains them to users.
 //
+//	[has_end]             only in the first line: it tells a cut file from one of an old release
 //	commit_ts, commit_time, transaction, table, [partition], change
 //	[row]                 absent for a Delete, and if the value matches no schema
 //	key, key_decoded
@@ -35,8 +36,9 @@ import (
 // The lines are encoded by hand, because encoding/json takes several times as long as the rewind.
 // A test compares the two.
 
-// lineEnd follows the last field of a line.
-const lineEnd = "}\n"
+// fileStart replaces the brace with which the first line begins. lineEnd follows the last field of
+// each line.
+const fileStart, lineEnd = `{"has_end":true,`, "}\n"
 
 // encodeEnd returns the rest of the last line. Its field shows a reader that no line is missing. A
 // line of its own would break the readers that expect a version in each line.
@@ -183,6 +185,7 @@ func (e *lineEncoder) appendColumns(b []byte, field string, v *cluster.Row) []by
 	rows, ok := e.rowEncoders[e.table.Info]
 	if !ok {
 		rows.stored = tidb.NewRows(e.table.Info)
+		rows.stored.NumbersMembers = true
 		rows.json = tidb.NewJSONEncoder(rows.stored.Columns)
 		e.rowEncoders[e.table.Info] = rows
 	}
