@@ -1,166 +1,170 @@
 package reenter
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // change is a line of the file, as a write to a table of the server.
 type change struct {
-	*table
-	before, after row
+	rowsql.Change
+	// form is nil if err says why the line cannot be written.
+	form *form
+	err  error
+	// table and key are those of the line. handle is the end of key, after the id of the table.
+	table, key, handle string
+	isInsert           bool
+	// isOverwritten is true if the file has a later version of the row.
+	isOverwritten bool
+	// changed are the columns that an update writes. Of these, the compared ones must still have
+	// their previous values.
+	changed, compared []int
 }
 
-func newChange(t *table, l *line) (c change, err error) {
-	if err := l.checkColumns(); err != nil {
-		return c, err
+// readChange returns the change of a line; nil if it changes nothing.
+func (e *enterer) readChange(l *line, at *entry) (*change, error) {
+	c := &change{table: l.table, key: l.key, isInsert: l.isInsert(),
+		isOverwritten: at.newest() != at.extent().offset}
+	_, c.handle, _ = strings.Cut(l.key, "5F72") // _r
+	c.form, c.Change, c.err = e.catalog.decode(l)
+	switch {
+	case isMismatch(c.err):
+		c.form = nil
+		return c, nil
+	case c.err != nil || c.form == nil:
+		return nil, c.err
 	}
-	c.table = t
-	if c.before, err = t.bind(l.before); err == nil {
-		c.after, err = t.bind(l.row)
+	if c.changed = c.form.Changed(c.Change); c.isUpdate() && c.changed == nil {
+		return nil, nil
 	}
-	return c, err
-}
-
-// positionsIn returns the columns that a row of the file has.
-func positionsIn(r row) (positions []int) {
-	for i, v := range r {
-		if v.form != absent {
-			positions = append(positions, i)
+	for _, i := range c.changed {
+		// A column that updates itself differs after each transaction that was left out.
+		column := c.form.Columns[i]
+		isAdded := slices.Contains(c.form.of.amounts, column) &&
+			c.From.Values[i].Form != tidb.Null && c.To.Values[i].Form != tidb.Null
+		if !isAdded && !column.OnUpdateNow() {
+			c.compared = append(c.compared, i)
 		}
 	}
-	return positions
+	return c, nil
 }
 
-// adds tells whether an update adds the difference to a column, instead of setting it.
-func (c change) adds(i int) bool {
-	return c.columns[i].isAmount && c.after != nil && c.before[i] != c.after[i] &&
-		c.before[i].form == text && c.after[i].form == text
+func (c *change) isUpdate() bool { return c.From.Exists() && c.To.Exists() }
+
+// canMove tells whether an update may have to become a delete and an insert.
+func (c *change) canMove() bool { return c.form.lacks == "" && c.form.TouchesUnique(c.changed) }
+
+// comparedInDelete returns the columns that must be unchanged if the row is deleted.
+func (c *change) comparedInDelete() []int {
+	return slices.DeleteFunc(slices.Clone(c.form.Writable),
+		func(i int) bool { return c.form.Columns[i].OnUpdateNow() })
 }
 
-// compared returns the columns outside of the key that must still have their previous values. An
-// update needs those that it sets, and a delete all of them. A column that updates itself differs
-// after each skipped transaction, so it only counts in a table whose rows have no other identity.
-func (c change) compared() []int {
-	return slices.DeleteFunc(positionsIn(c.before), func(i int) bool {
-		if c.key == nil {
-			return false
-		}
-		isKept := c.after != nil && c.before[i] == c.after[i]
-		return isKept || c.adds(i) || c.columns[i].updatesItself || slices.Contains(c.key, i)
+// amounts returns the columns to which an update adds its difference.
+func (c *change) amounts() []int {
+	return slices.DeleteFunc(slices.Clone(c.changed), func(i int) bool {
+		return slices.Contains(c.compared, i) || c.form.Columns[i].OnUpdateNow()
 	})
 }
 
-// statement returns SQL that must match exactly one row; "" if the line changes nothing. An insert
-// is returned in two parts, so that further rows can follow the same head.
-func (c change) statement() (head, sql string, err error) {
-	if slices.Equal(c.before, c.after) {
-		return "", "", nil
+// addTo adds the statement of a step to a request.
+func (c *change) addTo(r *request, step rowsql.Step) {
+	f := c.form
+	switch step {
+	case rowsql.Deleting:
+		r.add(f, f.Delete(c.Change, c.comparedInDelete()), c.From, nil)
+	case rowsql.Updating:
+		r.add(f, c.update(), c.To, c.changed)
+	case rowsql.Inserting:
+		r.add(f, f.Insert(c.Change), c.To, f.Writable)
 	}
-	if c.before == nil {
-		positions := positionsIn(c.after)
-		sql, err = c.tuple(c.after, positions)
-		return "INSERT INTO " + c.quoted + " (" + c.columnList(positions) + ") VALUES ", sql, err
-	}
-	old, err := c.literals(c.before, append(positionsIn(c.before), c.key...))
-	if err != nil {
-		return "", "", err
-	}
-	if c.after == nil {
-		return "", "DELETE FROM " + c.quoted + c.where(old), nil
-	}
-	assignments, err := c.assignments(old)
-	return "", "UPDATE " + c.quoted + " SET " + assignments + c.where(old), err
 }
 
-// where selects the row if it is still as the transaction has found it. old has its literals.
-func (c change) where(old []string) string {
-	var tests []string
-	for _, i := range c.key {
-		tests = append(tests, c.columns[i].quoted+" = "+old[i])
-	}
-	for _, i := range c.compared() {
-		column := c.columns[i]
-		isText := (column.kind == stringKind || column.kind == longTextKind) &&
-			c.before[i].form == text
-		if !isText || column.isIndexed {
-			tests = append(tests, column.quoted+" <=> "+old[i])
+func (c *change) update() rowsql.Statement {
+	f := c.form
+	set, holds := f.Assign(c.To, c.changed), f.Holds(c.From, c.compared)
+	for n, i := range c.changed {
+		if slices.Contains(c.compared, i) {
+			continue
 		}
-		if isText { // its collation may ignore case and accents
-			tests = append(tests,
-				"CAST(CONVERT("+column.quoted+" USING utf8mb4) AS BINARY) = "+old[i])
+		column := f.Columns[i]
+		name, to := tidb.Quote(string(column.Name)), rowsql.Literal(set[n].Value)
+		var sql string
+		if column.OnUpdateNow() { // it stays if a newer write has set it
+			sql = fmt.Sprintf("IF(%s>%s AND NOT (%s),%[1]s,%[2]s)", name, to, f.Equals(c.From, i))
+		} else {
+			sql = name + " + " + to + " - " + rowsql.Literal(c.From.Values[i])
+			holds += " AND " + name + " IS NOT NULL"
 		}
-	}
-	for i, column := range c.columns {
-		if c.adds(i) {
-			tests = append(tests, column.quoted+" IS NOT NULL")
+		if column.IsFloat() { // the sum is rounded
+			sql = "IF(" + f.Equals(c.From, i) + "," + to + "," + sql + ")"
 		}
+		set[n].Value = tidb.Value{Form: tidb.Expression, Data: []byte(sql)}
 	}
-	if c.key == nil {
-		return " WHERE " + strings.Join(tests, " AND ") + " LIMIT 1"
-	}
-	return " WHERE " + strings.Join(tests, " AND ")
+	return f.Update(c.Change, set, holds)
 }
 
-func (c change) assignments(old []string) (string, error) {
-	positions := positionsIn(c.before)
-	if !slices.Equal(positions, positionsIn(c.after)) {
-		return "", mismatchf("a row of %s has other columns than its previous version", c.name)
+// conflict returns the conflict of a transaction that has failed at c.
+func (c *change) conflict(t *transaction, reason string) *Conflict {
+	conflict := newConflict(t, reason)
+	conflict.Table, conflict.Key = strings.Clone(c.table), strings.Clone(c.key)
+	if c.form != nil && c.From.Exists() {
+		conflict.Row = c.form.describeKey(c.From)
+	} else if c.form != nil {
+		conflict.Row = c.form.describeKey(c.To)
 	}
-	// A column that updates itself keeps its value only if it is assigned.
-	positions = slices.DeleteFunc(positions,
-		func(i int) bool { return c.before[i] == c.after[i] && !c.columns[i].updatesItself })
-	values, err := c.literals(c.after, positions)
-	if err != nil {
-		return "", err
-	}
-	return c.join(positions, ", ", func(i int, column *column) string {
-		format := "%[1]s = %[2]s"
-		switch {
-		case c.before[i] == c.after[i]:
-			return column.quoted + " = " + column.quoted
-		case c.adds(i):
-			format = "%s = %[1]s + %s - %s"
-		case column.updatesItself: // it stays if a newer write has set it
-			format = "%s = IF(%[1]s > %[2]s AND NOT (%[1]s <=> %[3]s), %[1]s, %[2]s)"
-		}
-		return fmt.Sprintf(format, column.quoted, values[i], old[i])
-	}), nil
+	return conflict
 }
 
-// explain completes the conflict of an update or a delete that has matched no row. The server must
-// have rolled back the transaction.
-func (c change) explain(s *session, conflict *Conflict) error {
-	if c.key == nil {
-		conflict.Reason = "no row has the previous values any more, and the table has no key"
-		return nil
-	}
-	now, err := s.fetch(c.table, "", c.before)
-	if err != nil || len(now) == 0 {
-		conflict.Reason = "the row is missing"
-		return err
-	}
-	conflict.Columns = c.differences(c.before, now[0], c.compared())
-	for i, column := range c.columns {
-		if c.adds(i) && now[0][i].form == null {
-			conflict.Columns = append(conflict.Columns, column.name)
-		}
-	}
-	conflict.Reason = "the row has changed since"
-	if len(conflict.Columns) > 0 {
-		conflict.Reason += ", in " + strings.Join(conflict.Columns, ", ")
-	}
-	return nil
-}
-
-// describeRow returns the key of the row; "" if the table has none.
-func (c change) describeRow() string {
+// explain returns the conflict for the error of a step. The server must have rolled back.
+func (c *change) explain(s *session, t *transaction, step rowsql.Step,
+	cause error) (*Conflict, error) {
+	conflict := c.conflict(t, cause.Error())
 	switch {
-	case c.before != nil:
-		return c.describeKey(c.before)
-	case c.after != nil:
-		return c.describeKey(c.after)
+	case !errors.Is(cause, errNoRow):
+		return conflict, nil
+	case step == rowsql.Inserting:
+		conflict.Reason = "the server does not store its values unchanged"
+		return conflict, nil
+	case c.form.Key == nil:
+		conflict.Reason = "no row has the previous values any more, and the table has no key"
+		return conflict, nil
 	}
-	return ""
+	compared := c.comparedInDelete()
+	if step == rowsql.Updating {
+		compared = c.compared
+	}
+	columns, exists, err := s.findDifferences(c.form, c.From, compared)
+	if err == nil && exists && step == rowsql.Updating {
+		columns, err = c.appendNullAmounts(s, columns)
+	}
+	switch conflict.Columns = columns; {
+	case !exists:
+		conflict.Reason = "the row is missing"
+	case columns == nil:
+		conflict.Reason = "the row has changed since"
+	default:
+		conflict.Reason = "the row has changed since, in " + strings.Join(columns, ", ")
+	}
+	return conflict, err
+}
+
+// appendNullAmounts appends the names of the amounts that are NULL on the server.
+func (c *change) appendNullAmounts(s *session, names []string) ([]string, error) {
+	nulls := rowsql.Row{Values: slices.Clone(c.From.Values)}
+	for _, i := range c.amounts() {
+		nulls.Values[i] = tidb.Value{}
+	}
+	notNull, _, err := s.findDifferences(c.form, nulls, c.amounts())
+	for _, i := range c.amounts() {
+		if name := string(c.form.Columns[i].Name); !slices.Contains(notNull, name) {
+			names = append(names, name)
+		}
+	}
+	return names, err
 }

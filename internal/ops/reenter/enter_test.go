@@ -35,27 +35,31 @@ func TestSkippedTransactionsLeaveNoConflictInUpdatedAt(t *testing.T) {
 
 func TestConflictsAreNamedAndRolledBack(t *testing.T) {
 	s := startServer(t, bankSQL+`UPDATE accounts SET name = 'A' WHERE id = 3;
-		INSERT INTO orders VALUES (40, 0)`)
+		INSERT INTO orders VALUES (40, 0), (400, 0)`)
 	h := newBank(99)
 	h.put(100, "shop.accounts", 3, account(3, "b", 1000, 1)) // only the case differs
 	h.put(100, "shop.orders", 100, columns{"id": "100", "weight": nil})
-	h.put(101, "shop.orders", 40, nil)
+	h.atT("shop.orders", 400, columns{"id": "400", "weight": "1"})
+	h.put(101, "shop.orders", 400, nil)
 	h.put(102, "shop.orders", 102, columns{"id": "102", "memo": ""})
 	h.put(103, "shop.gone", 1, columns{"id": "1"})
 	h.put(104, "shop.orders", 104, columns{"id": "104", "weight": nil})
+	h.put(105, "shop.orders", 40, columns{"id": "40", "weight": nil})
+	h.put(106, "shop.orders", 106, columns{"id": "106", "weight": "0.123456789012"})
 	o := s.enterOptions(h.write(t))
 	o.Shapes = append(o.Shapes, "shop.accounts=1,shop.orders=1", "shop.orders=1", "shop.gone=1")
 	for _, o.DryRun = range []bool{true, false} {
-		r := s.enter(o, 99, 0, 5)
+		r := s.enter(o, 99, 0, 7)
 		for i, want := range []string{"shop.orders, id = 40: Error 1062",
 			"shop.accounts, id = 3: the row has changed since, in name", "since, in weight",
-			"no column memo", "the table is missing"} {
+			"no column memo", "the table is missing",
+			"id = 40: it changes a row of transaction " + idOf(40).String(), "has more digits"} {
 			if got := r.Conflicts[i].String(); !strings.Contains(got, want) {
 				t.Errorf("%s, want %s", got, want)
 			}
 		}
 	}
-	s.want(bankSummary, "902 1098 1000 100")
+	s.want(bankSummary, "902 1098 1000 101")
 }
 
 // The script of earlier releases has entered three of the transactions, and was killed.
@@ -122,8 +126,8 @@ func TestSelection(t *testing.T) {
 		{include: []string{commitOf(3).RFC3339() + ".." + commitOf(5).RFC3339()},
 			exclude: []string{idOf(4).String()}, left: 2},
 		{exclude: []string{".." + commitOf(2).String(), commitOf(10).String() + ".."}, left: 7},
-		{exclude: []string{idOf(11).String()}, err: "no row of the file has the transaction"},
-		{exclude: []string{commitOf(11).RFC3339() + ".."}, err: "no transaction of the file"},
+		{exclude: []string{idOf(11).String()}, err: "no changed row of the transaction"},
+		{exclude: []string{commitOf(11).RFC3339() + ".."}, err: "no transaction"},
 		{exclude: []string{"@" + writeFile(t, "ids", "\n")}, err: "empty"},
 		{exclude: []string{"2026-12-30 13:00:00.."}, err: "zone"},
 		{include: []string{"7x"}, err: "not the id"},
@@ -133,26 +137,46 @@ func TestSelection(t *testing.T) {
 		r, err := Enter(t.Context(), o)
 		if c.err != "" {
 			wantError(t, err, c.err)
-		} else if err != nil || r.Excluded != 10-c.left ||
-			!slices.Equal(r.Shapes, []Shape{{Shape: orderShape, Transactions: c.left}}) {
+		} else if err != nil || r.Excluded != 10-c.left || len(r.Shapes) != 1 ||
+			r.Shapes[0].Transactions != c.left {
 			t.Errorf("%v: %+v, %v", c, r, err)
 		}
 	}
 }
 
-// The files of release 0.8.0 and earlier can be entered, but do not show that they are complete.
+// The files of release 0.8.0 and earlier do not show that they are complete.
 func TestFileWithoutEnd(t *testing.T) {
 	content, err := os.ReadFile(newBank(3).write(t))
 	check(t, err)
-	o := countOnly(t, writeFile(t, "f", strings.Replace(string(content), `"end"`, `"none"`, 1)))
+	old := strings.Replace(string(content), `"end"`, `"none"`, 1)
+	o := countOnly(t, writeFile(t, "f", old))
+	_, err = Enter(t.Context(), o)
+	wantError(t, err, "no field end")
+
+	o.Force = []string{noEnd}
 	r, err := Enter(t.Context(), o)
 	check(t, err)
-	if !slices.Equal(r.Shapes, []Shape{{Shape: orderShape, Transactions: 3}}) ||
-		!slices.Contains(r.Doubts, noEnd) {
+	if len(r.Shapes) != 1 || r.Shapes[0].Transactions != 3 || !slices.Contains(r.Doubts, noEnd) {
 		t.Errorf("%+v", r)
 	}
 	_, err = Revert(t.Context(), RevertOptions{Options: o.Options})
-	wantError(t, err, "no field end")
+	wantError(t, err, "no-end")
+
+	o.File = writeFile(t, "f", `{"has_end":true,`+old[1:])
+	_, err = Enter(t.Context(), o)
+	wantError(t, err, "cut off")
+}
+
+func TestEditorsDoNoHarm(t *testing.T) {
+	s := startServer(t, bankSQL)
+	content, err := os.ReadFile(newBank(3).write(t))
+	check(t, err)
+	o := s.enterOptions(writeFile(t, "f",
+		"\uFEFF"+strings.ReplaceAll(string(content), "\n", "\r\n\r\n")+" \n"))
+	s.enter(o, 3, 0, 0)
+	s.query("DROP DATABASE tikv_repair")
+	s.revert(RevertOptions{Options: o.Options})
+	s.want(bankSummary, bankAtT)
 }
 
 func TestOnlyCompleteFilesAreUsed(t *testing.T) {
@@ -163,6 +187,7 @@ func TestOnlyCompleteFilesAreUsed(t *testing.T) {
 		"8 of 9 lines":      writeFile(t, "f", strings.Join(lines[1:], "")),
 		"line 9 is damaged": writeFile(t, "f", string(content[:len(content)-3])),
 		"undo has marked":   writeFile(t, "f", string(content)+"UNDONE: do not enter them.\n"),
+		"it is empty":       writeFile(t, "f", "\n"),
 		".undone":           writeFile(t, "f.undone", string(content)),
 		"regular file":      t.TempDir(),
 	} {

@@ -26,18 +26,23 @@ type line struct {
 	isDelete      bool
 	// row and before do not exist if the file has no columns. before is null for a new row.
 	row, before gjson.Result
+	// value and beforeValue are the stored bytes of the two, in hex.
+	value, beforeValue string
 	// lacksRows: the transaction is known to be missing more than index entries.
 	lacksRows bool
 
-	isRow, hasKeyspace bool
-	metaKey            string
-	end                gjson.Result // only in the last line
+	// These are parts of the key. keyspace is "" outside of one.
+	kind, keyspace, metaKey string
+	tableID                 int64
+
+	hasEnd bool         // only in the first line
+	end    gjson.Result // only in the last line
 }
 
 // parseLine returns false if text is no line of a deleted-rows file. text must be valid JSON.
 func parseLine(text string) (l line, ok bool) {
 	var isPartial, lacksOnlyIndexes bool
-	var start, commit, change, kind string
+	var start, commit, change string
 	gjson.Parse(text).ForEach(func(name, v gjson.Result) bool {
 		switch name.Str {
 		case "commit_ts":
@@ -52,29 +57,51 @@ func parseLine(text string) (l line, ok bool) {
 			l.row = v
 		case "before":
 			l.before = v
+		case "value":
+			l.value = v.Str
+		case "before_value":
+			l.beforeValue = v.Str
 		case "key":
 			l.key = v.Str
 		case "key_decoded":
-			kind, l.hasKeyspace = v.Get("kind").Str, v.Get("keyspace_id").Exists()
-			if kind != "row" {
-				l.metaKey = v.Get("meta_key").Str
-			}
+			v.ForEach(l.setKeyPart)
 		case "partial":
 			isPartial = v.Bool()
 		case "only_indexes_missing":
 			lacksOnlyIndexes = v.Bool()
+		case "has_end":
+			l.hasEnd = v.Bool()
 		case "end":
 			l.end = v
 		}
 		return true
 	})
-	l.isRow, l.isDelete = kind == "row", change == "delete"
-	l.lacksRows = isPartial && !lacksOnlyIndexes
+	l.isDelete, l.lacksRows = change == "delete", isPartial && !lacksOnlyIndexes
 	startTS, startErr := strconv.ParseUint(start, 10, 64)
 	commitTS, commitErr := strconv.ParseUint(commit, 10, 64)
 	l.start, l.commit = mvcc.TS(startTS), mvcc.TS(commitTS)
-	return l, startErr == nil && commitErr == nil && kind != "" && (l.isDelete || change == "put")
+	return l, startErr == nil && commitErr == nil && l.kind != "" && (l.isDelete || change == "put")
 }
+
+func (l *line) setKeyPart(name, v gjson.Result) bool {
+	switch name.Str {
+	case "kind":
+		l.kind = v.Str
+	case "keyspace_id":
+		l.keyspace = v.Raw
+	case "meta_key":
+		l.metaKey = v.Str
+	case "table_id":
+		l.tableID = v.Int()
+	}
+	return true
+}
+
+// isInsert tells whether the key had no row before.
+func (l *line) isInsert() bool { return l.before.Raw == "null" && !l.isDelete }
+
+// isSchemaStep tells whether the key is the one that each step of a DDL job writes.
+func (l *line) isSchemaStep() bool { return strings.HasPrefix(l.metaKey, "Diff:") }
 
 // checkColumns fails unless the line has the row before and after its change.
 func (l *line) checkColumns() error {
@@ -91,8 +118,9 @@ type closing struct {
 	doubts []deletedrows.Doubt
 }
 
-// noEnd is the doubt about a file without that field. Release 0.8.0 and earlier wrote such files.
-const noEnd deletedrows.Doubt = "no-end"
+// noEnd is the doubt about a file without that field, and the problem by which the operator accepts
+// it. Release 0.8.0 and earlier wrote such files.
+const noEnd = "no-end"
 
 // extent is the place of some lines in the file.
 type extent struct{ offset, length int64 }
@@ -103,9 +131,12 @@ type file struct {
 	fs   fsys.FS
 	path string
 	size int64
+	// mayLackEnd: the operator has accepted noEnd.
+	mayLackEnd bool
 }
 
-func openFile(fs fsys.FS, path string) (*file, error) {
+func openFile(o Options) (*file, error) {
+	fs, path := o.FS, o.File
 	st, err := fs.Stat(path)
 	if err != nil {
 		return nil, errs.IO("open", path, err)
@@ -113,7 +144,7 @@ func openFile(fs fsys.FS, path string) (*file, error) {
 	if !st.Mode().IsRegular() { // it is read several times
 		return nil, usagef("%s is not a regular file: pass the deleted-rows file", path)
 	}
-	f := &file{fs: fs, path: path, size: st.Size()}
+	f := &file{fs: fs, path: path, size: st.Size(), mayLackEnd: o.accepts(noEnd)}
 	if strings.HasSuffix(path, deletedrows.UndoneSuffix) {
 		return nil, f.refuseUndone()
 	}
@@ -139,37 +170,59 @@ func (f *file) refuse(reason string) error {
 func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, error) {
 	defer progress.Begin(f.fs, "reading the deleted-rows file").Reads(f.size).End()
 	var last line
-	var count, offset int64
+	var number, count, offset int64
+	var promisesEnd bool
 	err := f.eachText(extent{0, f.size}, copyTo, func(text string) error {
-		if last.end.Exists() {
+		at := extent{offset, int64(len(text))}
+		offset, number = offset+at.length, number+1
+		text, isBlank := trimLine(text)
+		switch {
+		case isBlank:
+			return nil
+		case last.end.Exists():
 			return f.refuseUndone()
-		}
-		count++
-		if hasTooManyValues(text) {
-			return f.refuse(fmt.Sprint("line ", count,
+		case hasTooManyValues(text):
+			return f.refuse(fmt.Sprint("line ", number,
 				" has too many fields, or is nested too deeply"))
 		}
 		var ok bool
 		if gjson.Valid(text) {
 			last, ok = parseLine(text)
 		}
-		if !ok {
-			return f.refuse("line " + strconv.FormatInt(count, 10) + " is damaged")
+		if !ok && count == 0 {
+			return f.refuse(fmt.Sprint("line ", number, " is damaged, or the file is compressed, "+
+				"not in UTF-8, or no deleted-rows file"))
+		} else if !ok {
+			return f.refuse(fmt.Sprint("line ", number, " is damaged"))
 		}
-		at := extent{offset, int64(len(text))}
-		offset += at.length
+		count, promisesEnd = count+1, promisesEnd || last.hasEnd
 		return use(&last, at)
 	})
-	if err != nil {
+	switch {
+	case err != nil:
 		return closing{}, err
+	case count == 0:
+		return closing{}, f.refuse("it is empty")
+	case last.end.IsObject():
+		return f.parseClosing(last.end, count)
+	case promisesEnd:
+		return closing{}, f.refuse("it is cut off or filtered: its last line has no field end")
+	case !f.mayLackEnd:
+		return closing{}, &errs.Error{Class: errs.ErrProblems, Op: "use", Path: f.path,
+			Reason: "its last line has no field end, so it may be cut off or filtered",
+			Advice: hint.Say("pass the entire file. Only if release 0.8.0 or earlier has written "+
+				"it, add `--force=%s`", noEnd)}
 	}
-	return f.parseClosing(last.end, count)
+	return closing{doubts: []deletedrows.Doubt{noEnd}}, nil
+}
+
+// trimLine removes a byte order mark, which an editor may have added, as it may a blank line.
+func trimLine(text string) (_ string, isBlank bool) {
+	trimmed := strings.TrimPrefix(text, "\uFEFF")
+	return trimmed, text != "" && strings.TrimSpace(trimmed) == ""
 }
 
 func (f *file) parseClosing(end gjson.Result, lines int64) (c closing, _ error) {
-	if !end.IsObject() {
-		return closing{doubts: []deletedrows.Doubt{noEnd}}, nil
-	}
 	if want := end.Get("lines"); want.Int() != lines {
 		return c, f.refuse("it is incomplete or edited: it has " + strconv.FormatInt(lines, 10) +
 			" of " + strconv.FormatInt(want.Int(), 10) + " lines")
@@ -184,6 +237,10 @@ func (f *file) parseClosing(end gjson.Result, lines int64) (c closing, _ error) 
 // eachLine calls use for the lines at a place that scan has reported.
 func (f *file) eachLine(at extent, use func(*line) error) error {
 	return f.eachText(at, io.Discard, func(text string) error {
+		text, isBlank := trimLine(text)
+		if isBlank {
+			return nil
+		}
 		l, ok := parseLine(text)
 		if !ok {
 			return f.refuse("it has changed while it was read")

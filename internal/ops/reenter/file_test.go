@@ -22,7 +22,7 @@ func lineWith(fields string) string {
 
 // scanFile returns the rows of a file. It reads each one twice, as Enter does.
 func scanFile(fs fsys.FS, path string) (rows []string, _ error) {
-	f, err := openFile(fs, path)
+	f, err := openFile(Options{FS: fs, File: path, Force: []string{noEnd}})
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +95,10 @@ func FuzzFile(f *testing.F) {
 		check(t, fsys.WriteFileSync(fs, "/f", []byte(content), ""))
 		rows, err := scanFile(fs, "/f")
 		lines := 0
-		for range strings.Lines(content) {
-			lines++
+		for text := range strings.Lines(content) {
+			if _, isBlank := trimLine(text); !isBlank {
+				lines++
+			}
 		}
 		if err == nil && len(rows) != lines {
 			t.Errorf("%d rows in %d lines", len(rows), lines)

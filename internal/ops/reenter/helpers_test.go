@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/ops/sqlclient"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/tests/oracle/mariadb"
 )
@@ -17,7 +18,7 @@ import (
 // testT is the recovery point of the files of these tests. Transaction n commits n seconds later.
 const testT = mvcc.TS(471501758398726144)
 
-func idOf(n int) mvcc.TS     { return testT + mvcc.TS(n*1000)<<logicalBits }
+func idOf(n int) mvcc.TS     { return testT + mvcc.TS(n*1000)<<18 }
 func commitOf(n int) mvcc.TS { return idOf(n) + 1 }
 
 type columns = map[string]any
@@ -117,7 +118,7 @@ func (s testServer) want(sql, want string) {
 }
 
 func (s testServer) options(file string) Options {
-	return Options{FS: fsys.NewOS(), File: file, Server: Server{Host: "localhost", User: "root",
+	return Options{FS: fsys.NewOS(), File: file, Server: sqlclient.Server{Host: "localhost", User: "root",
 		OptionFile: writeFile(s.t, "my.cnf", "[client]\nsocket="+s.Socket())}}
 }
 

@@ -3,13 +3,10 @@ package reenter
 import (
 	"bufio"
 	"bytes"
-	"cmp"
 	"container/heap"
 	"encoding/binary"
 	"io"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -25,50 +22,41 @@ import (
 
 // entry locates a line. Its numbers are big-endian, so that the bytes sort as the fields do:
 //
-//	commit_ts 8 | start_ts 8 | step 1 | offset 8 | length 4 | table 4 | lacks rows 1
+//	commit_ts 8 | start_ts 8 | offset 8 | length 4 | number of its effect 4 | newest 8
+//
+// newest is the offset of the first line of the same key, which has its newest version.
 type entry [entrySize]byte
 
-const entrySize = 34
+const entrySize = 40
 
 var be = binary.BigEndian
 
-func newEntry(l *line, at extent, table uint32) (e entry) {
+func newEntry(l *line, at extent, effect uint32, newest int64) (e entry) {
 	be.PutUint64(e[0:], uint64(l.commit))
 	be.PutUint64(e[8:], uint64(l.start))
-	// Deletes come first and inserts last, so that a unique value is free before it is used again.
-	if !l.isDelete {
-		e[16] = 2
-		if l.before.IsObject() {
-			e[16] = 1
-		}
-	}
-	be.PutUint64(e[17:], uint64(at.offset))
-	be.PutUint32(e[25:], uint32(at.length))
-	be.PutUint32(e[29:], table)
-	if l.lacksRows {
-		e[33] = 1
-	}
+	be.PutUint64(e[16:], uint64(at.offset))
+	be.PutUint32(e[24:], uint32(at.length))
+	be.PutUint32(e[28:], effect)
+	be.PutUint64(e[32:], uint64(newest))
 	return e
 }
 
 func (e *entry) commit() mvcc.TS { return mvcc.TS(be.Uint64(e[0:])) }
 func (e *entry) start() mvcc.TS  { return mvcc.TS(be.Uint64(e[8:])) }
-func (e *entry) table() uint32   { return be.Uint32(e[29:]) }
-func (e *entry) lacksRows() bool { return e[33] != 0 }
+func (e *entry) effect() uint32  { return be.Uint32(e[28:]) }
+func (e *entry) newest() int64   { return int64(be.Uint64(e[32:])) }
 
 func (e *entry) extent() extent {
-	return extent{int64(be.Uint64(e[17:])), int64(be.Uint32(e[25:]))}
+	return extent{int64(be.Uint64(e[16:])), int64(be.Uint32(e[24:]))}
 }
 
-// index has the lines of the users' rows. Call add for each, then sort, and at last close.
+// index has the lines of a file. Call add for each, then sort, and at last close.
 type index struct {
 	fs      fsys.FS
 	tempDir string
 	limit   int // of the entries in memory
 
-	tables   []string // by their numbers in the entries
-	tableIDs map[string]uint32
-	count    int64
+	count int64
 	// pending are the entries that are in no run yet. The runs are sorted parts of temp.
 	pending []entry
 	runs    []*io.SectionReader
@@ -78,18 +66,11 @@ type index struct {
 
 func newIndex(fs fsys.FS, tempDir string, memory int64) *index {
 	const share = 8 // the entries are copied while their slice grows, and once more after the sort
-	return &index{fs: fs, tempDir: tempDir, limit: int(max(memory/share/entrySize, 16)),
-		tableIDs: map[string]uint32{}}
+	return &index{fs: fs, tempDir: tempDir, limit: int(max(memory/share/entrySize, 16))}
 }
 
-func (x *index) add(l *line, at extent) error {
-	id, ok := x.tableIDs[l.table]
-	if !ok {
-		name := strings.Clone(l.table)
-		id = uint32(len(x.tables))
-		x.tables, x.tableIDs[name] = append(x.tables, name), id
-	}
-	x.pending = append(x.pending, newEntry(l, at, id))
+func (x *index) add(e entry) error {
+	x.pending = append(x.pending, e)
 	x.count++
 	if len(x.pending) < x.limit {
 		return nil
@@ -207,52 +188,4 @@ func (x *index) eachEntry(first, count int64, use func(*entry) error) error {
 		}
 	}
 	return nil
-}
-
-// transaction is count entries of the index, beginning with number first.
-type transaction struct {
-	start, commit mvcc.TS
-	first, count  int64
-	shape         string // such as shop.accounts=2,shop.orders=1
-	lacksRows     bool
-}
-
-// eachTransaction calls use for each transaction, in the order of the commits.
-func (x *index) eachTransaction(use func(transaction) error) error {
-	var t transaction
-	var used []uint32 // the tables of t
-	rows := make([]int64, len(x.tables))
-	finish := func() error {
-		if t.count == 0 {
-			return nil
-		}
-		slices.SortFunc(used, func(a, b uint32) int {
-			return cmp.Compare(x.tables[a],
-				x.tables[b])
-		})
-		var shape []byte
-		for _, id := range used {
-			shape = append(append(append(shape, ','), x.tables[id]...), '=')
-			shape, rows[id] = strconv.AppendInt(shape, rows[id], 10), 0
-		}
-		t.shape, used = string(shape[1:]), used[:0]
-		return use(t)
-	}
-	err := x.eachEntry(0, x.count, func(e *entry) error {
-		if e.start() != t.start || e.commit() != t.commit {
-			if err := finish(); err != nil {
-				return err
-			}
-			t = transaction{start: e.start(), commit: e.commit(), first: t.first + t.count}
-		}
-		if rows[e.table()]++; rows[e.table()] == 1 {
-			used = append(used, e.table())
-		}
-		t.count, t.lacksRows = t.count+1, t.lacksRows || e.lacksRows()
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return finish()
 }

@@ -2,104 +2,126 @@ package reenter
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
 // A request is full at so many statements, or bytes. Servers accept 4 MiB by default, or more.
 const requestStatements, requestBytes = 1000, 512 << 10
 
-// statement must match a certain number of rows. Only an insert has a head.
-type statement struct {
-	head  string
-	parts []string
-	// first is the line of the first part.
-	first *line
-}
-
-// request collects statements of one SQL transaction, and sends many at once.
-//
-// The statements of each table keep their order. Different tables do not depend on each other,
-// because foreign keys are not checked. So the inserts of many transactions become one statement.
+// request collects the statements of one SQL transaction, and sends many at once. Each must match
+// all its rows.
 type request struct {
 	*session
-	// isStepwise sends each line at once, so that an error of the server belongs to that line.
-	isStepwise bool
+	// replaces lets a statement count more rows, as REPLACE does. surplus is their sum.
+	replaces bool
+	surplus  int64
 
-	tables      []*table
-	statements  map[*table][]*statement
-	count, size int
-	// culprit is the line that has caused the last error; nil if it is unknown.
-	culprit *line
+	// batch has statements of the setting batchSetting.
+	batch        rowsql.Batch
+	batchSetting setting
+	// texts wait for send, each with the number of its rows; anyRows for a SET. They leave the
+	// session with lastSetting.
+	texts       []string
+	wants       []int64
+	size        int
+	lastSetting setting
+	// err is the first error. After it, nothing is sent.
+	err error
 }
+
+const anyRows = -1
 
 // errNoRow is the error of an update or a delete whose row is not as the file has it.
 const errNoRow = mismatch("no row matches")
 
-func (r *request) add(t *table, l *line) error {
-	c, err := newChange(t, l)
-	var head, sql string
-	if err == nil {
-		head, sql, err = c.statement()
-	}
-	if err != nil {
-		r.culprit = l
-	}
-	if err != nil || sql == "" {
-		return err
-	}
-	if r.statements == nil {
-		r.statements = map[*table][]*statement{}
-	}
-	list := r.statements[t]
-	if list == nil {
-		r.tables = append(r.tables, t)
-	}
-	if list == nil || head == "" || list[len(list)-1].head != head {
-		list = append(list, &statement{head: head, first: l})
-		r.statements[t], r.count = list, r.count+1
-	}
-	last := list[len(list)-1]
-	last.parts = append(last.parts, sql)
-	// A statement keeps its line in memory, which can be much longer.
-	r.size += len(sql) + len(l.before.Raw)
-	if r.isStepwise || r.count >= requestStatements || r.size >= requestBytes {
-		return r.send()
-	}
-	return nil
+func newRequest(s *session) *request {
+	r := &request{session: s}
+	r.batch.Emit = func(sql string, rows []rowsql.Statement) { r.queue(sql, int64(len(rows))) }
+	return r
 }
 
-// send runs the collected statements.
+// add collects a statement that writes some columns of a row. A DELETE writes none.
+func (r *request) add(f *form, s rowsql.Statement, row rowsql.Row, written []int) {
+	want := strictIn(f.Zone)
+	for _, i := range written {
+		if c := f.Columns[i]; row.Has(c, tidb.OpaqueJSON) && r.err == nil {
+			r.err = mismatchf("the JSON of column %s has a value that no SQL can make", c.Name)
+		} else if row.Has(c, tidb.NoMember) {
+			want.isLenient, s.IsAlone = true, true
+		}
+	}
+	if want != r.batchSetting {
+		r.batch.Flush()
+		r.batchSetting = want
+	}
+	r.batch.Add(s)
+	if want.isLenient { // this changes nothing, and matches only if the values are right
+		written = slices.DeleteFunc(slices.Clone(written), func(i int) bool {
+			return f.Columns[i].OnUpdateNow() || slices.Contains(f.of.amounts, f.Columns[i])
+		})
+		s = f.Update(rowsql.Change{From: row}, f.Assign(row, written[:1]), f.Holds(row, written))
+		s.IsAlone = true
+		r.batch.Add(s)
+	}
+}
+
+// endStep makes all statements so far run before the next one.
+func (r *request) endStep() { r.batch.Flush() }
+
+func (r *request) queue(sql string, rows int64) {
+	if r.size+len(sql) > requestBytes || len(r.texts) >= requestStatements {
+		r.sendQueued()
+	}
+	if r.err == nil {
+		r.err = r.checkLength(sql)
+	}
+	if len(r.texts) == 0 {
+		r.lastSetting = r.setting
+	}
+	if r.lastSetting != r.batchSetting {
+		r.lastSetting = r.batchSetting
+		r.texts, r.wants = append(r.texts, r.lastSetting.statement()), append(r.wants, anyRows)
+	}
+	r.texts, r.wants, r.size = append(r.texts, sql), append(r.wants, rows), r.size+len(sql)
+}
+
+// send runs all collected statements, and returns the first error of the request.
 func (r *request) send() error {
-	var all []*statement
-	var texts []string
-	for _, t := range r.tables {
-		for _, s := range r.statements[t] {
-			all, texts = append(all, s), append(texts, s.head+strings.Join(s.parts, ", "))
-		}
+	r.batch.Flush()
+	r.sendQueued()
+	return r.err
+}
+
+func (r *request) sendQueued() {
+	if r.err == nil && len(r.texts) > 0 {
+		r.err = r.run()
 	}
-	r.tables, r.statements, r.count, r.size = nil, nil, 0, 0
-	if len(all) == 0 {
-		return nil
-	}
-	matched, err := r.exec(strings.Join(texts, "; "))
+	r.texts, r.wants, r.size = r.texts[:0], r.wants[:0], 0
+}
+
+func (r *request) run() error {
+	matched, err := r.exec(strings.Join(r.texts, "; "))
 	if err != nil {
-		if len(all) == 1 && len(all[0].parts) == 1 {
-			r.culprit = all[0].first
-		}
+		r.setting = setting{}
 		return err
 	}
-	if len(matched) != len(all) {
-		return fmt.Errorf("the server has answered %d of %d statements", len(matched), len(all))
+	if r.setting = r.lastSetting; len(matched) != len(r.wants) {
+		return fmt.Errorf("the server has answered %d of %d statements", len(matched), len(r.wants))
 	}
-	for i, s := range all {
-		if matched[i] == int64(len(s.parts)) {
-			continue
-		}
-		r.culprit = s.first
-		if s.head == "" && matched[i] == 0 {
+	for i, want := range r.wants {
+		switch {
+		case want == anyRows || matched[i] == want:
+		case matched[i] < want:
 			return errNoRow
+		case r.replaces:
+			r.surplus += matched[i] - want
+		default:
+			return mismatchf("the server has written %d rows instead of %d", matched[i], want)
 		}
-		return mismatchf("the server has written %d rows instead of %d", matched[i], len(s.parts))
 	}
 	return nil
 }

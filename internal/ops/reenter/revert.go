@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/internal/ops/sqlclient"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
@@ -48,6 +49,7 @@ type RevertResult struct {
 	WasRevertedBefore bool            `json:"reverted_before"`
 	Tables            []RevertedTable `json:"tables"`
 	IgnoredTables     []string        `json:"ignored_tables"`
+	Zoned             *Zoned          `json:"zoned,omitempty"`
 }
 
 // RevertedTable counts the rows of one table.
@@ -64,7 +66,7 @@ type RevertedTable struct {
 // Revert sets each row of the file to its value at T, in one transaction of a sink. It refuses
 // unless the file has everything that the sink can have beyond T.
 func Revert(ctx context.Context, o RevertOptions) (*RevertResult, error) {
-	f, err := openFile(o.FS, o.File)
+	f, err := openFile(o.Options)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +93,7 @@ const (
 type reverter struct {
 	RevertOptions
 	file    *file
-	session *session
+	catalog *catalog
 	phase   *progress.Phase
 	result  *RevertResult
 
@@ -114,11 +116,20 @@ func (r *reverter) revert(ctx context.Context) (err error) {
 	}
 	r.result.IgnoredTables = append([]string{},
 		slices.Compact(slices.Sorted(slices.Values(r.IgnoredTables)))...)
-	if r.session, err = connect(ctx, r.FS, r.Server); err != nil {
+	client, err := sqlclient.New(r.FS, r.Server)
+	if err != nil {
 		return err
 	}
-	defer r.session.close()
-	r.result.Server = r.session.address
+	defer client.Close()
+	r.result.Server = client.Address
+	s, err := connect(ctx, client)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if r.catalog, err = newCatalog(s, r.Zone); err != nil {
+		return err
+	}
 	if r.result.WasRevertedBefore, err = r.isGuarded(); err != nil {
 		return err
 	}
@@ -131,6 +142,7 @@ func (r *reverter) revert(ctx context.Context) (err error) {
 	} else if err := r.checkNotEntered(); err != nil || len(tables) == 0 {
 		return err
 	}
+	r.result.Zoned = r.catalog.listZoned()
 	return r.write(tables)
 }
 
@@ -141,8 +153,7 @@ var doubtTexts = map[deletedrows.Doubt]string{
 	deletedrows.MaybeCollected: "GC may have deleted the rows of T",
 	deletedrows.ReplicasDiffer: "the replicas had different rows",
 	deletedrows.Unreadable:     "values are destroyed",
-	noEnd: "the last line has no field end: unless release 0.8.0 or earlier has written the " +
-		"file, it is truncated or filtered",
+	noEnd:                      "the file does not show that it is complete",
 }
 
 // DescribeDoubts returns the meaning and the name of each doubt.
@@ -163,10 +174,10 @@ func (r *reverter) readFile() error {
 	end, err := r.file.scan(fileSum, func(l *line, at extent) error {
 		// Each step of a DDL job raises the schema version, and stores its difference.
 		revertsDDL = revertsDDL || strings.HasPrefix(l.metaKey, "SchemaVersionKey") ||
-			strings.HasPrefix(l.metaKey, "Diff:")
-		hasKeyspace = hasKeyspace || l.hasKeyspace
+			l.isSchemaStep()
+		hasKeyspace = hasKeyspace || l.keyspace != ""
 		// TiCDC does not replicate these databases: those of a sink have its own rows.
-		if !l.isRow || l.isIn("mysql", "sys", guardDatabase) {
+		if l.kind != mvcc.KeyRow || l.isIn("mysql", "sys", guardDatabase) {
 			return nil
 		}
 		isUnsorted = isUnsorted || l.key < last.key || l.key == last.key && l.commit >= last.commit
@@ -199,23 +210,32 @@ func (r *reverter) readFile() error {
 }
 
 func (r *reverter) isGuarded() (bool, error) {
-	found, err := r.session.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", guard, r.rewindSum)
+	found, err := r.catalog.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", guard, r.rewindSum)
 	if err != nil || found {
 		return found, err
 	}
-	return r.session.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", scriptGuard, r.fileSum)
+	found, err = r.catalog.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", scriptGuard, r.fileSum)
+	return found, unlessDenied(err)
+}
+
+// unlessDenied is for the tables of journalDatabase. A changefeed that filters them needs no right
+// to read them, and its user cannot have written them.
+func unlessDenied(err error) error {
+	if isDenied(err) {
+		return nil
+	}
+	return err
 }
 
 // checkNotEntered fails if transactions of the file were entered again. Their rows equal versions
 // in the file, but they are newer than the repair.
 func (r *reverter) checkNotEntered() error {
-	found, err := r.session.hasRow("SELECT 1 FROM %s WHERE start_ts BETWEEN %s AND %s LIMIT 1",
-		journal, r.firstStart, r.lastStart)
+	found, err := r.catalog.hasJournalBetween(r.firstStart, r.lastStart)
 	if found {
 		return mismatchf("%s has transactions of the file. So this server is the cluster itself, "+
 			"or its changefeed has continued", journal)
 	}
-	return err
+	return unlessDenied(err)
 }
 
 // findTables returns the tables to revert. Only the operator knows whether the changefeed ignores a
@@ -227,17 +247,17 @@ func (r *reverter) findTables() (tables []*table, _ error) {
 		if slices.Contains(r.IgnoredTables, name) {
 			continue
 		}
-		t, err := r.session.findTable(name)
+		t, err := r.catalog.findTable(name)
 		switch {
 		case err != nil:
 			return nil, err
-		case t == nil:
+		case t.isMissing:
 			causes = append(causes, "the sink has no table "+name)
 		case r.result.WasRevertedBefore:
 			continue
 		case t.flaw != nil:
 			return nil, t.flaw
-		case t.key == nil:
+		case !t.hasKey():
 			causes = append(causes, "cannot identify the rows of "+name+", which has no primary "+
 				"key or NOT NULL unique key")
 		default:
@@ -258,9 +278,9 @@ func (r *reverter) findTables() (tables []*table, _ error) {
 
 // write reverts the tables, and records that in the guard.
 func (r *reverter) write(tables []*table) error {
-	s := r.session
+	s := r.catalog.session
 	if r.DryRun {
-		if _, err := s.exec(beginOptimistic); err != nil {
+		if _, err := s.exec(beginDryRun); err != nil {
 			return err
 		}
 		return r.revertTables(tables) // closing the session rolls back
@@ -298,7 +318,7 @@ func (r *reverter) revertTables(tables []*table) error {
 	r.phase = progress.Begin(r.FS, "returning the rows to T").Reads(passes * size).Main()
 	defer r.phase.End()
 	for _, t := range tables {
-		sink := &sinkTable{table: t, reverter: r, counts: RevertedTable{Table: t.name},
+		sink := &sinkTable{name: t.name, reverter: r, counts: RevertedTable{Table: t.name},
 			isBehind: r.Checkpoint != 0 && r.Checkpoint < r.result.T}
 		if err := sink.revertRows(); err != nil {
 			return err

@@ -1,82 +1,50 @@
 package reenter
 
 import (
-	"cmp"
 	"context"
-	"crypto/tls"
 	"database/sql"
 	"database/sql/driver"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/go-sql-driver/mysql"
 
-	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
+	"github.com/tikv-repair/tikv-repair/internal/ops/sqlclient"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
-
-// Server says how to reach TiDB, MySQL or MariaDB.
-type Server struct {
-	Host           string
-	Port           uint16
-	User, Password string
-	// With one of these PEM files, TLS is required, and the server's certificate is verified.
-	// Otherwise TLS is used if the server offers it, as by the mysql client.
-	CACert, Cert, Key string
-	// OptionFile is the path of .my.cnf, which need not exist. It supplies the password and the PEM
-	// files if they are empty here, and the socket for the host localhost.
-	OptionFile string
-}
-
-func (s Server) configure(fs fsys.FS) (*mysql.Config, error) {
-	options, err := readOptionFile(fs, s.OptionFile)
-	if err != nil {
-		return nil, err
-	}
-	c := mysql.NewConfig()
-	c.Net, c.Addr = "tcp", net.JoinHostPort(s.Host, strconv.Itoa(int(s.Port)))
-	if socket := options["socket"]; socket != "" && s.Host == "localhost" {
-		c.Net, c.Addr = "unix", socket
-	}
-	c.User, c.Passwd = s.User, cmp.Or(s.Password, options["password"])
-	c.Timeout, c.Logger = 30*time.Second, &mysql.NopLogger{}
-	c.MultiStatements, c.ClientFoundRows = true, true
-	c.MaxAllowedPacket = 0 // that of the server
-	pem := pdclient.Options{CACert: cmp.Or(s.CACert, options["ssl-ca"]),
-		Cert: cmp.Or(s.Cert, options["ssl-cert"]), Key: cmp.Or(s.Key, options["ssl-key"])}
-	if pem.CACert+pem.Cert+pem.Key != "" {
-		if c.TLS, err = pdclient.LoadCertificates(fs, pem); err == nil {
-			c.TLS.ServerName = s.Host
-		}
-	} else if c.Net == "tcp" {
-		c.TLS, c.AllowFallbackToPlaintext = &tls.Config{InsecureSkipVerify: true}, true
-	}
-	return c, err
-}
 
 // session is one connection. It never reconnects, because a new one would not have the transaction.
 type session struct {
-	ctx     context.Context
-	db      *sql.DB
-	conn    *sql.Conn
-	address string
+	ctx    context.Context
+	conn   *sql.Conn
+	target rowsql.Target
+	// maxPacket is the server's max_allowed_packet.
+	maxPacket int
+	// setting is the one that the session has; the zero value if that is unknown.
+	setting setting
 }
 
-// sessionSettings make the server write the values of the file unchanged. The file has times in
-// UTC, and has the rows that foreign keys have cascaded to. The literals of value.go depend on the
-// character set, and on backslash escapes. TiDB must check unique keys at once, and must not repeat
-// a transaction by itself, because nobody would check the counts of its rows.
-const sessionSettings = "SET NAMES utf8mb4; SET autocommit = 0, time_zone = '+00:00', " +
-	"foreign_key_checks = 0, " +
-	"sql_mode = 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO,ALLOW_INVALID_DATES' " +
-	"/*T! , allow_auto_random_explicit_insert = 1, tidb_constraint_check_in_place = 1, " +
-	"tidb_retry_limit = 0 */"
+// setting has the variables of a session that differ between rows.
+type setting struct {
+	zone string
+	// isLenient is for a value that a strict server refuses. It would then change any other value
+	// that does not fit, so a lenient write needs a check.
+	isLenient bool
+}
+
+func strictIn(zone *time.Location) setting { return setting{zone: rowsql.ZoneName(zone)} }
+
+func (s setting) statement() string {
+	mode := rowsql.Mode
+	if !s.isLenient {
+		mode += ",STRICT_ALL_TABLES"
+	}
+	return "SET time_zone = " + rowsql.QuoteText(s.zone) + ", sql_mode = '" + mode + "'"
+}
 
 // An optimistic transaction of TiDB takes no locks before its commit. Other servers see a comment.
 const (
@@ -84,39 +52,53 @@ const (
 	beginPessimistic = "BEGIN /*T! PESSIMISTIC */"
 )
 
-func connect(ctx context.Context, fs fsys.FS, server Server) (*session, error) {
-	config, err := server.configure(fs)
+// beginDryRun makes TiDB check unique keys at once, because no commit will.
+const beginDryRun = "SET autocommit = 0 /*T! , tidb_constraint_check_in_place = 1 */; " +
+	beginOptimistic
+
+func connect(ctx context.Context, client *sqlclient.Client) (*session, error) {
+	conn, err := client.Connect(ctx)
 	if err != nil {
 		return nil, err
 	}
-	connector, err := mysql.NewConnector(config)
-	if err != nil {
-		return nil, usagef("%v", err)
-	}
-	s := &session{ctx: ctx, db: sql.OpenDB(connector), address: config.Addr}
-	// A server of another protocol may never greet.
-	greeted, cancel := context.WithTimeout(ctx, config.Timeout)
-	defer cancel()
-	if s.conn, err = s.db.Conn(greeted); err == nil {
-		_, err = s.exec(sessionSettings)
-	}
-	if err != nil {
+	s := &session{ctx: ctx, conn: conn}
+	if err := s.prepare(); err != nil {
 		s.close()
-		return nil, &errs.Error{Class: cmp.Or(errs.Interrupted(ctx), errs.ErrIO), Op: "connect to",
-			Path: s.address, Reason: err.Error(),
-			Advice: hint.Words("check --host, --port, --user and --cacert. The password comes " +
-				"from MYSQL_PWD or ~/.my.cnf")}
+		return nil, fmt.Errorf("cannot prepare the session: %w", err)
 	}
 	return s, nil
 }
 
-// close ends the connection, so that the server rolls back an open transaction.
-func (s *session) close() {
-	if s.conn != nil {
-		_ = s.conn.Close()
+func (s *session) prepare() error {
+	if _, err := s.exec(rowsql.Head + "SET autocommit = 1"); err != nil {
+		return err
 	}
-	_ = s.db.Close()
+	// The name in VERSION() is a setting of TiDB, but only TiDB runs the comment.
+	err := s.query("SELECT 0 /*T! + 1 */, VERSION(), @@max_allowed_packet", func(r []string) {
+		switch s.target = rowsql.MySQL; {
+		case r[0] == "1":
+			s.target = rowsql.TiDB
+		case strings.Contains(r[1], "MariaDB"):
+			s.target = rowsql.MariaDB
+		}
+		s.maxPacket, _ = strconv.Atoi(r[2]) // it is a number
+	})
+	if err != nil || s.target != rowsql.TiDB {
+		return err
+	}
+	// TiDB must not repeat a transaction by itself, because nobody would count its rows. A sink that
+	// serves reads from the sync points of TiCDC refuses writes, unless the last one is off.
+	const unknownVariable = 1193
+	_, err = s.exec(rowsql.AllowAutoRandom + rowsql.AllowForeignText +
+		"SET tidb_retry_limit = 0; SET tidb_enable_external_ts_read = OFF")
+	if errorNumber(err) == unknownVariable { // before v6.4
+		return nil
+	}
+	return err
 }
+
+// close ends the connection, so that the server rolls back an open transaction.
+func (s *session) close() { _ = s.conn.Close() }
 
 // exec runs statements in one request, and returns the number of rows that each has matched.
 func (s *session) exec(statements string) (rows []int64, err error) {
@@ -130,8 +112,9 @@ func (s *session) exec(statements string) (rows []int64, err error) {
 	return rows, err
 }
 
-// query calls use for each row of a result. use must send nothing to the server.
-func (s *session) query(statement string, use func(row)) error {
+// query calls use for each row of a result, in which NULL is "". use must send nothing to the
+// server.
+func (s *session) query(statement string, use func([]string)) error {
 	rows, err := s.conn.QueryContext(s.ctx, statement)
 	if err != nil {
 		return err
@@ -149,21 +132,42 @@ func (s *session) query(statement string, use func(row)) error {
 		if err := rows.Scan(targets...); err != nil {
 			return err
 		}
-		r := make(row, len(texts))
+		r := make([]string, len(texts))
 		for i, t := range texts {
-			r[i] = value{form: null}
-			if t.Valid {
-				r[i] = value{text, t.String}
-			}
+			r[i] = t.String
 		}
 		use(r)
 	}
 	return rows.Err()
 }
 
+// queryIn is query for a statement with the values of a table.
+func (s *session) queryIn(f *form, statement string, use func([]string)) error {
+	if err := s.checkLength(statement); err != nil {
+		return err
+	}
+	if want := strictIn(f.Zone); s.setting != want {
+		if _, err := s.exec(want.statement()); err != nil {
+			return err
+		}
+		s.setting = want
+	}
+	return s.query(statement, use)
+}
+
+// checkLength fails for a statement at which the server would close the connection.
+func (s *session) checkLength(statement string) error {
+	const margin = 1024 // for a setting, and the header of the packet
+	if len(statement)+margin > s.maxPacket {
+		return mismatchf("its statement has %d bytes: raise the server's max_allowed_packet",
+			len(statement))
+	}
+	return nil
+}
+
 // hasRow tells whether a query has a result. A missing table has no rows.
 func (s *session) hasRow(format string, args ...any) (found bool, err error) {
-	err = s.query(fmt.Sprintf(format, args...), func(row) { found = true })
+	err = s.query(fmt.Sprintf(format, args...), func([]string) { found = true })
 	if isMissingTable(err) {
 		return false, nil
 	}
@@ -172,7 +176,7 @@ func (s *session) hasRow(format string, args ...any) (found bool, err error) {
 
 // hasTable asks the table itself, because information_schema hides those without a privilege.
 func (s *session) hasTable(quoted string) (bool, error) {
-	err := s.query("SELECT 1 FROM "+quoted+" LIMIT 0", func(row) {})
+	err := s.query("SELECT 1 FROM "+quoted+" LIMIT 0", func([]string) {})
 	if isMissingTable(err) {
 		return false, nil
 	}
@@ -200,6 +204,19 @@ func errorNumber(err error) uint16 {
 func isMissingTable(err error) bool {
 	const noSuchDatabase, noSuchTable = 1049, 1146
 	return errorNumber(err) == noSuchDatabase || errorNumber(err) == noSuchTable
+}
+
+func isDenied(err error) bool {
+	const databaseDenied, tableDenied = 1044, 1142
+	return errorNumber(err) == databaseDenied || errorNumber(err) == tableDenied
+}
+
+func isDuplicate(err error) bool { return errorNumber(err) == 1062 }
+
+// isCollision tells whether another session was in the way, so that a repetition may succeed.
+func isCollision(err error) bool {
+	const deadlock, schemaChanged, writeConflict = 1213, 8028, 9007
+	return slices.Contains([]uint16{deadlock, schemaChanged, writeConflict}, errorNumber(err))
 }
 
 // isRejection tells whether the server has refused a row for its values. Other errors, such as a

@@ -1,281 +1,171 @@
 package reenter
 
 import (
-	"encoding/binary"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
+	"time"
 
-	"github.com/tidwall/gjson"
-
+	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/tidb"
+	"github.com/tikv-repair/tikv-repair/tidb/ddl"
+	"github.com/tikv-repair/tikv-repair/tidb/rowsql"
 )
 
-type column struct {
-	name, quoted string
-	kind         kind
-	expression   string // of a generated column
-	isStored     bool   // a generated column is on disk
-	isNullable   bool
-	isIndexed    bool
-	// updatesItself: the column has ON UPDATE CURRENT_TIMESTAMP.
-	updatesItself bool
-	// isAmount: the operator has passed the column to --amount.
-	isAmount bool
-}
-
-// table is the definition that the server has now.
+// table is the definition that the server has for a name of the file.
 type table struct {
-	name, quoted string // name is that of the file
-	// columns are those that a statement can write, and all lists positions in it.
-	columns   []*column
-	all       []int
-	positions map[string]int
-	// key has the positions of the primary key, or of a NOT NULL unique key; nil if none.
-	key []int
+	name, database string
+	// info is nil if the server has no such table, or if its definition cannot be read.
+	info      *tidb.TableInfo
+	isMissing bool
 	// flaw says why no row of the table can be written safely. It is nil for most tables.
 	flaw error
+	// amounts are the columns that the operator has passed to --amount.
+	amounts []*tidb.Column
+	// forms has one for each set of columns that rows of the file have had. latest was used last.
+	forms  map[string]*form
+	latest *form
 }
 
-// findTable returns the table for a name of the file, or nil. The name of the database and that of
-// the table can both contain dots.
-func (s *session) findTable(name string) (*table, error) {
-	var found [][2]string
+// hasKey tells whether a primary key or a NOT NULL unique key identifies the rows.
+func (t *table) hasKey() bool {
+	return rowsql.NewTable(t.database, t.info, tidb.NewRows(t.info), rowsql.TiDB).Key != nil
+}
+
+// catalog reads the tables of a server when they are first needed. It is for one goroutine.
+type catalog struct {
+	*session
+	tables map[string]*table
+	// zone is that of the applications; nil if the server's zone, zoneName, is unknown to us.
+	zone     *time.Location
+	zoneName string
+	// foreignKeys is set by readForeignKeys.
+	foreignKeys []*rowsql.ForeignKey
+}
+
+// newCatalog takes the zone of the server, unless the operator has passed one.
+func newCatalog(s *session, zone *time.Location) (*catalog, error) {
+	c := &catalog{session: s, tables: map[string]*table{}, zone: zone}
+	if zone != nil {
+		return c, nil
+	}
+	return c, s.query("SELECT @@global.time_zone, @@system_time_zone", func(r []string) {
+		// Only TiDB has the name of its system's zone. The others have an abbreviation, such as CST.
+		if c.zoneName = r[0]; r[0] == "SYSTEM" && (s.target == rowsql.TiDB || r[1] == "UTC") {
+			c.zoneName = r[1]
+		}
+		c.zone, _ = export.ParseZone(c.zoneName) // readTable refuses the tables that need it
+	})
+}
+
+// Zoned says in which zone a run has written the tables that depend on it.
+type Zoned struct {
+	Zone   string   `json:"zone"`
+	Tables []string `json:"tables"`
+}
+
+// listZoned returns nil if no table so far depends on the zone.
+func (c *catalog) listZoned() *Zoned {
+	var names []string
+	for _, name := range slices.Sorted(maps.Keys(c.tables)) {
+		if t := c.tables[name]; t.flaw == nil && rowsql.NeedsZone(t.info) {
+			names = append(names, name)
+		}
+	}
+	if names == nil {
+		return nil
+	}
+	return &Zoned{rowsql.ZoneName(c.zone), names}
+}
+
+// findTable returns the table for a name of the file. The name of the database and that of the
+// table can both contain dots.
+func (c *catalog) findTable(name string) (*table, error) {
+	if t := c.tables[name]; t != nil {
+		return t, nil
+	}
+	t := &table{name: strings.Clone(name), forms: map[string]*form{}}
+	var dots []int
 	for i := 1; i < len(name)-1; i++ {
 		if name[i] != '.' {
 			continue
 		}
-		exists, err := s.hasTable(tidb.Quote(name[:i]) + "." + tidb.Quote(name[i+1:]))
+		exists, err := c.hasTable(rowsql.QuoteTable(name[:i], name[i+1:]))
 		if err != nil {
 			return nil, err
 		}
 		if exists {
-			found = append(found, [2]string{name[:i], name[i+1:]})
+			dots = append(dots, i)
 		}
 	}
 	switch {
 	case !strings.Contains(name, "."):
-		return &table{flaw: mismatchf("the file has rows of %s, which no schema names", name)}, nil
-	case len(found) > 1:
-		return &table{flaw: mismatchf("several tables have the name %s", name)}, nil
-	case len(found) == 0:
-		return nil, nil
+		t.flaw = mismatchf("the file has rows of %s, which no schema names", name)
+	case len(dots) > 1:
+		t.flaw = mismatchf("several tables have the name %s", name)
+	case len(dots) == 0:
+		t.flaw, t.isMissing = mismatch("the table is missing"), true
+	default:
+		t.database = t.name[:dots[0]]
+		if t.flaw = c.readTable(t, t.name[dots[0]+1:]); t.flaw != nil && !isMismatch(t.flaw) {
+			return nil, t.flaw
+		}
 	}
-	return s.readTable(found[0][0], found[0][1])
+	c.tables[t.name] = t
+	return t, nil
 }
 
-func (s *session) readTable(database, name string) (*table, error) {
-	t := &table{name: database + "." + name, quoted: tidb.Quote(database) + "." + tidb.Quote(name),
-		positions: map[string]int{}}
-	where := fmt.Sprintf("WHERE table_schema = %s AND table_name = %s", quoteText(database),
-		quoteText(name))
-	var generated []*column
-	err := s.query("SELECT column_name, data_type, generation_expression, extra, is_nullable "+
-		"FROM information_schema.columns "+where+" ORDER BY ordinal_position", func(r row) {
-		extra := strings.ToUpper(r[3].data)
-		c := &column{name: r[0].data, quoted: tidb.Quote(r[0].data), kind: kinds[r[1].data],
-			expression: r[2].data, isStored: strings.Contains(extra, "STORED"),
-			updatesItself: strings.Contains(extra, "ON UPDATE"), isNullable: r[4].data == "YES"}
-		if c.expression != "" {
-			generated = append(generated, c)
-			return
-		}
-		t.positions[c.name] = len(t.columns)
-		t.columns, t.all = append(t.columns, c), append(t.all, len(t.columns))
-	})
+// readTable sets t.info. It returns a mismatch for a table that cannot be written safely.
+func (c *catalog) readTable(t *table, name string) error {
+	var create string
+	err := c.query("SHOW CREATE TABLE "+rowsql.QuoteTable(t.database, name),
+		func(r []string) { create = r[1] })
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if err := s.readIndexes(t, generated); err != nil {
-		return nil, err
+	if t.info, err = ddl.ParseShown(create); err != nil {
+		return mismatchf("cannot use the definition of %s: %v", t.name, err)
 	}
-	canRollBack, err := s.hasRow("SELECT 1 FROM information_schema.tables %s AND engine IN "+
-		"(SELECT engine FROM information_schema.engines WHERE transactions = 'YES')", where)
-	if err != nil || !canRollBack {
-		t.flaw = mismatchf("%s is a view, or its engine has no transactions", t.name)
-		return t, err
+	if c.zone == nil && rowsql.NeedsZone(t.info) {
+		return mismatchf("%s depends on the time zone, and the server only calls its zone %s: pass "+
+			"--time-zone", t.name, c.zoneName)
 	}
-	return t, s.checkTimeZone(t, generated)
-}
-
-// readIndexes sets the key of t, and marks the indexed columns.
-func (s *session) readIndexes(t *table, generated []*column) error {
-	var names []string
-	keys, unusable := map[string][]int{}, map[string]bool{}
-	columns := slices.Concat(t.columns, generated)
-	err := s.query("SHOW INDEX FROM "+t.quoted, func(r row) {
-		isUnique, index, name := r[1].data == "0", r[2].data, r[4].data
-		i := slices.IndexFunc(columns, func(c *column) bool {
-			return strings.EqualFold(c.name,
-				name)
-		})
-		if i >= 0 {
-			columns[i].isIndexed = true
-		}
-		if !isUnique || i < 0 || i >= len(t.columns) || columns[i].isNullable {
-			unusable[index] = true
-		}
-		names, keys[index] = append(names, index), append(keys[index], i)
-	})
-	for _, index := range slices.Insert(names, 0, "PRIMARY") {
-		if t.key == nil && !unusable[index] {
-			t.key = keys[index]
-		}
+	if c.target == rowsql.TiDB { // it has one engine, and no triggers
+		return nil
+	}
+	names := []any{rowsql.QuoteText(t.database), rowsql.QuoteText(name)}
+	canRollBack, err := c.hasRow("SELECT 1 FROM information_schema.tables WHERE table_schema = %s "+
+		"AND table_name = %s AND engine IN (SELECT engine FROM information_schema.engines WHERE "+
+		"transactions = 'YES')", names...)
+	if err == nil && !canRollBack {
+		return mismatchf("the engine of %s has no transactions", t.name)
+	} else if err != nil {
+		return err
+	}
+	hasTrigger, err := c.hasRow("SELECT 1 FROM information_schema.triggers WHERE "+
+		"event_object_schema = %s AND event_object_table = %s", names...)
+	if hasTrigger {
+		return mismatchf("%s has a trigger, which could change other rows", t.name)
 	}
 	return err
 }
 
-// checkTimeZone sets the flaw of a table that stores a column such as DATE(ts). Its value depends
-// on the zone of the session that writes the row. That is UTC here, but the server's for others.
-func (s *session) checkTimeZone(t *table, generated []*column) error {
-	zoned := slices.DeleteFunc(slices.Clone(t.columns),
-		func(c *column) bool { return c.kind != timestampKind })
-	for _, c := range generated { // it can use only earlier generated columns
-		isUsed := func(z *column) bool {
-			return strings.Contains(strings.ToLower(c.expression), strings.ToLower(z.quoted))
-		}
-		if !slices.ContainsFunc(zoned, isUsed) {
-			continue
-		}
-		zoned = append(zoned, c)
-		if !c.isStored && !c.isIndexed {
-			continue
-		}
-		return s.query("SELECT IF(@@global.time_zone = 'SYSTEM', @@system_time_zone, "+
-			"@@global.time_zone)", func(r row) {
-			if zone := r[0].data; zone != "UTC" && zone != "Etc/UTC" && zone != utcOffset {
-				t.flaw = mismatchf("column %s of %s is generated from a TIMESTAMP, and the time "+
-					"zone of the server is %s, not UTC", c.name, t.name, zone)
+// readForeignKeys sets c.foreignKeys, unless the server does not enforce them. Its applications can
+// then have children without a parent. TiDB before v6.6 is such a server, also after an upgrade.
+func (c *catalog) readForeignKeys() error {
+	var last string
+	return c.query("SELECT table_schema, table_name, constraint_name, column_name, "+
+		"referenced_table_schema, referenced_table_name, referenced_column_name FROM "+
+		"information_schema.key_column_usage WHERE referenced_table_name IS NOT NULL AND "+
+		"CONCAT(@@global.foreign_key_checks) IN ('1', 'ON') ORDER BY 1, 2, 3, ordinal_position",
+		func(r []string) {
+			if constraint := fmt.Sprintf("%q", r[:3]); constraint != last {
+				last = constraint
+				c.foreignKeys = append(c.foreignKeys, &rowsql.ForeignKey{
+					Child: rowsql.QuoteTable(r[0], r[1]), Parent: rowsql.QuoteTable(r[4], r[5])})
 			}
+			f := c.foreignKeys[len(c.foreignKeys)-1]
+			f.Columns, f.Refers = append(f.Columns, r[3]), append(f.Refers, r[6])
 		})
-	}
-	return nil
-}
-
-// bind returns the field row or before of a line; nil if it is no object.
-func (t *table) bind(object gjson.Result) (r row, err error) {
-	if !object.IsObject() {
-		return nil, nil
-	}
-	r = make(row, len(t.columns))
-	object.ForEach(func(name, v gjson.Result) bool {
-		i, ok := t.positions[name.Str]
-		if !ok {
-			err = mismatchf("%s has no column %s that can be written", t.name, name.Str)
-		} else if r[i], ok = parseValue(v); !ok {
-			err = t.wrongType(i)
-		}
-		return ok
-	})
-	return r, err
-}
-
-func (t *table) wrongType(position int) error {
-	return mismatchf("a value of the file does not match the type of column %s of %s",
-		t.columns[position].name, t.name)
-}
-
-// literals returns the SQL for some columns of a row, by their positions in the table.
-func (t *table) literals(r row, positions []int) ([]string, error) {
-	all := make([]string, len(r))
-	for _, i := range positions {
-		var ok bool
-		if all[i], ok = t.columns[i].kind.literal(r[i]); !ok || r[i].form == absent {
-			return nil, t.wrongType(i)
-		}
-	}
-	return all, nil
-}
-
-// join returns a part of SQL for each of some columns.
-func (t *table) join(positions []int, separator string, part func(int, *column) string) string {
-	parts := make([]string, len(positions))
-	for n, i := range positions {
-		parts[n] = part(i, t.columns[i])
-	}
-	return strings.Join(parts, separator)
-}
-
-func (t *table) columnList(positions []int) string {
-	return t.join(positions, ", ", func(_ int, c *column) string { return c.quoted })
-}
-
-// tuple returns some values of a row as an element of VALUES.
-func (t *table) tuple(r row, positions []int) (string, error) {
-	literals, err := t.literals(r, positions)
-	if err != nil {
-		return "", err
-	}
-	list := t.join(positions, ", ", func(i int, _ *column) string { return literals[i] })
-	return "(" + list + ")", nil
-}
-
-// whereKeyIn returns a clause that selects the rows with the keys of some rows.
-func (t *table) whereKeyIn(rows ...row) (string, error) {
-	var tests []string
-	for _, r := range rows {
-		literals, err := t.literals(r, t.key)
-		if err != nil {
-			return "", err
-		}
-		if len(t.key) == 1 {
-			tests = append(tests, literals[t.key[0]])
-			continue
-		}
-		tests = append(tests, t.join(t.key, " AND ",
-			func(i int, c *column) string { return c.quoted + " = " + literals[i] }))
-	}
-	tests = slices.Compact(tests)
-	if len(t.key) == 1 {
-		return " WHERE " + t.columnList(t.key) + " IN (" + strings.Join(tests, ", ") + ")", nil
-	}
-	return " WHERE " + strings.Join(tests, " OR "), nil
-}
-
-// fetch returns the rows that the server has under the keys of some rows. suffix ends the query.
-func (s *session) fetch(t *table, suffix string, rows ...row) (found []row, err error) {
-	if len(rows) == 0 {
-		return nil, nil
-	}
-	where, err := t.whereKeyIn(rows...)
-	if err != nil {
-		return nil, err
-	}
-	columns := t.join(t.all, ", ", func(_ int, c *column) string {
-		if c.kind == floatKind || c.kind == doubleKind { // MySQL would print only six digits
-			return c.quoted + " + 0e0"
-		}
-		return c.quoted
-	})
-	err = s.query("SELECT "+columns+" FROM "+t.quoted+where+suffix,
-		func(r row) { found = append(found, r) })
-	return found, err
-}
-
-// identity returns a text that is equal for rows with equal values in some columns.
-func (t *table) identity(r row, positions []int) string {
-	id := make([]byte, 0, 128)
-	for _, i := range positions {
-		v := t.columns[i].kind.canonical(r[i])
-		id = append(binary.AppendUvarint(id, uint64(len(v))), v...)
-	}
-	return string(id)
-}
-
-// differences returns the names of those of some columns in which two rows differ.
-func (t *table) differences(a, b row, positions []int) (names []string) {
-	for _, i := range positions {
-		if c := t.columns[i]; c.kind.canonical(a[i]) != c.kind.canonical(b[i]) {
-			names = append(names, c.name)
-		}
-	}
-	return names
-}
-
-// describeKey returns a text such as "id = 7" for a row of the file.
-func (t *table) describeKey(r row) string {
-	return t.join(t.key, ", ", func(i int, c *column) string {
-		literal, _ := c.kind.literal(r[i])
-		return c.name + " = " + literal
-	})
 }
