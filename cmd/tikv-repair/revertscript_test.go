@@ -38,3 +38,11 @@ func TestDiffSelectsTransactions(t *testing.T) {
 	}
 	s.run(16, "diff --transaction "+alterUser+" --include "+onlyAccount, s.dirs...)
 }
+
+// The period has a DROP TABLE and a TRUNCATE, which no script reverts.
+func TestScriptWithStatus2WritesNothing(t *testing.T) {
+	s := newSite(t, "tidb-mistakes")
+	diff := "diff --format sql --table shop.* --from " + beforeMistakes + " --to " + lastMistake
+	script, _ := s.run(2, diff, s.dirs...)
+	s.wantTexts(script, "!UPDATE", "name them with --table")
+}

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
 // History counts the versions that committed in (since, until] in the rows of the tables; without
@@ -138,7 +139,7 @@ func (c *Cluster) Only(one *One) {
 }
 
 // Select is Only for the transactions of --include and --exclude. It fails if one of their values
-// matches no write to the tables since an earlier view.
+// matches no write to the tables since an earlier view. Call it after Comparable.
 func (c *Cluster) Select(ctx context.Context, from *Cluster, tables []*Table,
 	s *txns.Selection) error {
 	c.only = &filter{has: s.Has, keys: c.Span(nil, nil)}
@@ -148,7 +149,32 @@ func (c *Cluster) Select(ctx context.Context, from *Cluster, tables []*Table,
 	}
 	err = c.eachWrite(ctx, from.T, keyrange.NonEmptyUnion(in.spans),
 		func(r *cluster.Row) { s.Has(r.StartTS, r.CommitTS) })
-	return cmp.Or(err, s.CheckAllFound())
+	if err = cmp.Or(err, s.CheckAllFound()); err != nil {
+		return err
+	}
+	return c.excuseOmitted(ctx, from)
+}
+
+// excuseOmitted removes the doubts of Comparable, if the changes that it has left out are all those
+// of transactions that are not selected. DDL removes rows by a write to the schema.
+func (c *Cluster) excuseOmitted(ctx context.Context, from *Cluster) error {
+	omitted := keyrange.NonEmptyUnion(c.omitted)
+	if len(omitted) == 0 || len(c.Flaws(omitted...)) > 0 {
+		return nil
+	}
+	var hasRows, hasDDL bool
+	definitions := c.span(tidb.TableRange())
+	err := c.eachWrite(ctx, from.T, append(omitted, definitions), func(r *cluster.Row) {
+		if c.only.has(r.StartTS, r.CommitTS) {
+			_, _, isDefinition := tidb.TableKey(r.Key[len(c.prefix):])
+			hasDDL, hasRows = hasDDL || isDefinition, hasRows || !definitions.Has(c.Key(r.Key))
+		}
+	})
+	c.noted = slices.DeleteFunc(c.noted, func(d Doubt) bool {
+		return d.Reason == omittedTable && !hasRows &&
+			(!hasDDL || c.rowIDsAtBothTimes(from, d.table.Info.ID).only[earlier] == nil)
+	})
+	return err
 }
 
 // findWriters returns the start_ts of the transactions that committed in (since, T], and wrote rows

@@ -251,7 +251,13 @@ func TestMissingIndexEntryIsNamed(t *testing.T) {
 		column(3, 2, "a", intType, "")
 	_, s := storeWith(t, define(7000, "t", columns, uniquePos, shop.Begin),
 		put{handleKey(7000, 1), row(3, 8), shop.T1}, put{handleKey(7000, 1), nil, shop.T2})
-	probe, _, _ := strings.Cut(undoOf(t, s, shop.T1, shop.T2, "t"), "\nPREPARE ")
+	old, _ := tablesAt(t, s, shop.T1)
+	now, tables := tablesAt(t, s, shop.T2, "t")
+	u := &Undo{From: old, To: now, Tables: tables}
+	probe, _, _ := strings.Cut(printed(t, u), "\nPREPARE ")
+	if verdict := verdictOf(t, u); !strings.Contains(verdict, "will change nothing") {
+		t.Errorf("the verdict is %q", verdict)
+	}
 	if !strings.Contains(probe, "index pos of Audit.t is missing the entry") ||
 		strings.Contains(probe, "pass the --time-zone") || strings.Contains(probe, "`Audit`.`t`") {
 		t.Error(probe)

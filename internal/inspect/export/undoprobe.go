@@ -109,7 +109,8 @@ func (u *Undo) writeProbe(ctx context.Context, x *tableUndo) error {
 	if index := x.incompleteIndex; index != nil {
 		cause = fmt.Sprintf("index %s of %s is missing the entry of a row, "+
 			"so no zone can be tested. %s", index.Name, x.table.Name(), u.adviseDump())
-		u.Warn("the script will change nothing: " + cause)
+		u.To.note(Doubt{Reason: unreadableRows, Table: x.table.Name(), Next: afterUnreadableRows,
+			What: "the script will change nothing: " + cause})
 	}
 	u.writeCause(cause)
 	u.writeStop()

@@ -176,3 +176,34 @@ func TestProbeOfAVersionWithinThePeriod(t *testing.T) {
 		t.Error(script)
 	}
 }
+
+// A table whose schema has changed in the period matters only if a selected transaction has written
+// it, or has removed its rows.
+func TestOmittedTableOfOtherTransactions(t *testing.T) {
+	_, s := storeWith(t, define(7000, "t", columnA, "", shop.Begin),
+		define(7001, "wider", columnA, "", shop.Begin),
+		define(7002, "gone", columnA, "", shop.Begin),
+		put{handleKey(7002, 1), row(2, 1), shop.T1},
+		put{handleKey(7000, 1), row(2, 1), commitOf(1)},
+		put{handleKey(7001, 1), row(2, 1), commitOf(2)},
+		define(7001, "wider", columnA+","+columnB, "", commitOf(3)),
+		put{metaKey("DB:50", "Table:7002"), nil, commitOf(4)})
+	first, second := []string{startOf(1)}, []string{startOf(2)}
+	for _, c := range []struct {
+		include, exclude []string
+		doubts           int
+	}{{first, nil, 0}, {second, nil, 2}, {nil, second, 1}} {
+		old, tables := tablesAt(t, s, shop.T1, "gone")
+		now, existing := tablesAt(t, s, shop.T2, "t", "wider")
+		tables = append(existing, tables...)
+		kept, _, err := now.Comparable(t.Context(), old, tables, true)
+		must(t, err)
+		chosen, err := txns.Parse(fsys.NewOS(), c.include, c.exclude)
+		must(t, err)
+		must(t, now.Select(t.Context(), old, tables, chosen))
+		verdict := verdictOf(t, &Undo{To: now, Tables: kept})
+		if strings.Count(verdict, "omitted-table") != c.doubts {
+			t.Errorf("%v: %s", c, verdict)
+		}
+	}
+}

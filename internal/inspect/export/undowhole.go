@@ -29,11 +29,8 @@ func (u *Undo) judge(ctx context.Context, writers map[mvcc.TS]bool) (Completenes
 	return u.To.Judge(ctx, u.Tables)
 }
 
-// forbidsScript is false for the doubts about rows that were read, and then left out or converted.
-// noteSplit finds out whether the omitted ones share a transaction with the reverted rows.
-func (d Doubt) forbidsScript() bool {
-	return !slices.Contains([]Reason{omittedTable, omittedKeys, inexactValues}, d.Reason)
-}
+// forbidsScript is true unless the script restores the values as well as any SQL can.
+func (d Doubt) forbidsScript() bool { return d.Reason != inexactValues }
 
 // noteOtherKeys notes a doubt if keys of other applications have changed, which no SQL can revert.
 // TiDB's transactions have no such keys, so the verdict then ignores their ranges.
@@ -45,9 +42,9 @@ func (u *Undo) noteOtherKeys(ctx context.Context) error {
 	if n := c.Added + c.Changed + c.Deleted; n > 0 {
 		u.To.note(Doubt{Reason: omittedKeys, Rows: n,
 			What: humanize.Plural(n, "key has", "keys have") +
-				" changed outside of TiDB's tables, " +
-				"and the statements do not revert that",
-			Next: hint.Words("to see the keys, omit --format sql")})
+				" changed outside of TiDB's tables, and no statement can revert that",
+			Next: hint.Words("to revert only tables, name them with --table; to see the keys, " +
+				"omit --format sql")})
 	}
 	u.To.otherKeys = nil
 	return err
@@ -102,7 +99,9 @@ func (u *Undo) noteSplit(ctx context.Context, writers map[mvcc.TS]bool) error {
 // writeRefusal writes a script that changes nothing, and fails.
 func (u *Undo) writeRefusal(reason Reason) {
 	why := cmp.Or(map[Reason]string{laterSchema: "the schema has changed since",
-		laterWrites: "it would lose the writes of other transactions"}[reason],
+		laterWrites:  "it would lose the writes of other transactions",
+		omittedTable: "it would omit a table. To revert the others, name them with --table",
+		omittedKeys:  "it would omit other keys"}[reason],
 		"it could revert only a part of a transaction")
 	u.Warn("the script has no statements, because " + why)
 	for _, line := range u.About {
