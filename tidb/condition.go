@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -130,11 +131,16 @@ func (c *Column) Equals(v Value) string {
 	case typeVector:
 		value = "VEC_FROM_TEXT(" + value + ")"
 	case typeEnum, typeSet:
-		n, isShared := c.Type.numberOfEmptyText()
-		if isShared && len(v.Data) == 0 {
-			name, value = name+"+0", fmt.Sprint(n)
-		} else if v.Form == Number {
+		switch n, isShared := c.Type.numberOfEmptyText(); {
+		case v.Form == Number:
 			name += "+0"
+		case isShared && len(v.Data) == 0:
+			name, value = name+"+0", fmt.Sprint(n)
+		case isShared && c.Type.Tp == typeSet: // MySQL does not show the empty member
+			for member := range strings.SplitSeq(string(v.Data), ",") {
+				n |= 1 << uint(slices.Index(c.Type.Elems, member))
+			}
+			name, value = name+"+0", fmt.Sprint(n)
 		}
 	case typeBit:
 		name, value = name+"+0", bitNumber(v)

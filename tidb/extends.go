@@ -21,8 +21,8 @@ func (t *TableInfo) Extends(old *TableInfo) bool {
 		!slices.ContainsFunc(old.RowIDs(), func(id int64) bool { return !slices.Contains(ids, id) })
 }
 
-// Parts returns a name for each public column, secondary index and partition. The names are the same
-// in a stored definition, and in the answer to SHOW CREATE TABLE.
+// Parts returns a name for each public column, secondary index and partition. The names are the
+// same in a stored definition, and in the answer to SHOW CREATE TABLE.
 func (t *TableInfo) Parts() (all []string) {
 	for _, c := range t.visibleColumns() {
 		all = append(all, "column "+strings.ToLower(string(c.Name)))

@@ -85,7 +85,7 @@ func (r *Rows) parseValue(c *Column, v gjson.Result, storedHex string) (Value, e
 	data := r.keep(append(r.buf, v.Str...))
 	switch {
 	case c.IsFloat():
-		return Value{Number, data}, t.checkFloat(v.Str)
+		return t.parseFloat(data)
 	case c.IsNumber():
 		return Value{Number, data}, t.checkDecimal(v.Str)
 	case t.hasDate() || t.Tp == typeTime:
@@ -103,16 +103,23 @@ func (r *Rows) parseValue(c *Column, v gjson.Result, storedHex string) (Value, e
 
 func isDigits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
 
-func (t *FieldType) checkFloat(text string) error {
-	f, err := strconv.ParseFloat(text, 64)
-	if err != nil || strings.Trim(text, "0123456789+-.e") != "" {
-		return errOtherType
+func (t *FieldType) parseFloat(text []byte) (Value, error) {
+	f, err := strconv.ParseFloat(string(text), 64)
+	if err != nil || len(bytes.Trim(text, "0123456789+-.e")) > 0 {
+		return Value{}, errOtherType
 	}
+	if t.Tp == typeDouble {
+		return Value{Number, text}, nil
+	}
+	single := float64(float32(f))
 	shortest, _ := strconv.ParseFloat(strconv.FormatFloat(f, 'e', -1, 32), 64)
-	if t.Tp == typeFloat && f != shortest && f != float64(float32(f)) || math.IsInf(f, 0) {
-		return errRounded
+	if f != shortest && f != single {
+		return Value{}, errRounded
 	}
-	return nil
+	if math.Abs(f) > math.MaxFloat32 { // MySQL refuses the shortest text of the largest FLOAT
+		text = strconv.AppendFloat(nil, single, 'e', -1, 64)
+	}
+	return Value{Number, text}, nil
 }
 
 func (t *FieldType) checkDecimal(text string) error {

@@ -74,5 +74,6 @@ func (f *ForeignKey) Orphans(source, where string) string {
 		joinOn = append(joinOn, "p."+tidb.Quote(f.Refers[i])+"="+column)
 	}
 	return Count(source+" AS c", fmt.Sprintf("(%s) AND %s AND NOT EXISTS (SELECT 1 FROM %s AS p "+
-		"WHERE %s)", where, strings.Join(notNull, " AND "), f.Parent, strings.Join(joinOn, " AND ")))
+		"WHERE %s)", where, strings.Join(notNull, " AND "), f.Parent,
+		strings.Join(joinOn, " AND ")))
 }

@@ -39,7 +39,8 @@ func SetZone(name string) string { return "/*!40103 SET TIME_ZONE='" + name + "'
 
 // NeedsZone tells whether the rows or the indexes of a table depend on the zone of their writer.
 func NeedsZone(t *tidb.TableInfo) bool {
-	return slices.ContainsFunc(t.Caveats(), func(c tidb.Caveat) bool { return c.Kind == tidb.ByZone })
+	return slices.ContainsFunc(t.Caveats(),
+		func(c tidb.Caveat) bool { return c.Kind == tidb.ByZone })
 }
 
 // ZoneFor returns the zone in which a session must write a table whose applications use a zone.

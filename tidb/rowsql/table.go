@@ -130,7 +130,8 @@ func (t *Table) Finds(r Row, key []byte) string {
 	case t.isFoundByValues():
 		for _, i := range t.Writable {
 			// No index serves the exact comparison of a text.
-			if c := t.Columns[i]; c.IsText() && r.Values[i].Form != tidb.Null && t.Info.IsIndexed(c) {
+			c := t.Columns[i]
+			if c.IsText() && r.Values[i].Form != tidb.Null && t.Info.IsIndexed(c) {
 				parts = append(parts, c.Finds(r.Values[i]))
 			}
 			parts = append(parts, t.Equals(r, i))
