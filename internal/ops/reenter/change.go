@@ -39,7 +39,8 @@ func (e *enterer) readChange(l *line, at *entry) (*change, error) {
 	case c.err != nil || c.form == nil:
 		return nil, c.err
 	}
-	if c.changed = c.form.Changed(c.Change); c.isUpdate() && c.changed == nil {
+	c.changed = c.form.Changed(c.Change)
+	if c.isUpdate() && c.changed == nil {
 		return nil, nil
 	}
 	for _, i := range c.changed {
@@ -143,7 +144,8 @@ func (c *change) explain(s *session, t *transaction, step rowsql.Step,
 	if err == nil && exists && step == rowsql.Updating {
 		columns, err = c.appendNullAmounts(s, columns)
 	}
-	switch conflict.Columns = columns; {
+	conflict.Columns = columns
+	switch {
 	case !exists:
 		conflict.Reason = "the row is missing"
 	case columns == nil:

@@ -49,8 +49,10 @@ func (d *DDL) touches(effects []*effect) bool {
 
 // hasColumn tells whether a table has a column before or after the DDL.
 func (d *DDL) hasColumn(table, column string) bool {
-	has := func(t definition) bool { return slices.Contains(t.Parts(), "column "+strings.ToLower(column)) }
-	return slices.Contains(d.Tables, table) && slices.ContainsFunc(slices.Concat(d.before, d.after), has)
+	part := "column " + strings.ToLower(column)
+	has := func(t definition) bool { return slices.Contains(t.Parts(), part) }
+	return slices.Contains(d.Tables, table) &&
+		slices.ContainsFunc(slices.Concat(d.before, d.after), has)
 }
 
 // definition is a table in the database with an id.
@@ -121,7 +123,8 @@ func (h *schemaHistory) addDefinition(l *line, database, id int64) {
 		d = &DDL{Transaction: l.start, Commit: l.commit}
 		h.byStart[l.start] = d
 	}
-	if d.ids = append(d.ids, id); !isReadable {
+	d.ids = append(d.ids, id)
+	if !isReadable {
 		d.Changes = append(d.Changes, fmt.Sprintf("a definition of table %d is unreadable", id))
 	}
 	if before != nil {

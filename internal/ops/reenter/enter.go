@@ -127,7 +127,8 @@ func Enter(ctx context.Context, o EnterOptions) (_ *EnterResult, err error) {
 		firstStart: math.MaxUint64,
 		lineage:    lineage{all: creators{}, limit: int(max(o.Memory/4/creatorBytes, 1<<16))},
 		result: &EnterResult{DryRun: o.DryRun, OnlyCounted: !o.All && len(o.Shapes) == 0,
-			Shapes: []Shape{}, Unenterable: []Unenterable{}, DDL: []*DDL{}, Conflicts: []Conflict{}}}
+			Shapes: []Shape{}, Unenterable: []Unenterable{}, DDL: []*DDL{},
+			Conflicts: []Conflict{}}}
 	defer e.index.close()
 	if e.selection, err = selection.Parse(o.FS, o.Include, o.Exclude); err != nil {
 		return nil, err
@@ -156,7 +157,8 @@ func Enter(ctx context.Context, o EnterOptions) (_ *EnterResult, err error) {
 	}
 	r := e.result
 	r.Waiting, r.Zoned = selected-r.Entered-r.EnteredBefore-r.Failed, e.catalog.listZoned()
-	slices.SortStableFunc(r.Conflicts, func(a, b Conflict) int { return cmp.Compare(a.commit, b.commit) })
+	slices.SortStableFunc(r.Conflicts,
+		func(a, b Conflict) int { return cmp.Compare(a.commit, b.commit) })
 	return r, nil
 }
 
@@ -229,7 +231,8 @@ func (e *enterer) markAmounts() error {
 				return err
 			}
 			// The server gets some tables and columns only with the DDL of the file.
-			isFound = slices.ContainsFunc(e.ddl, func(d *DDL) bool { return d.hasColumn(x.table, name) })
+			isFound = slices.ContainsFunc(e.ddl,
+				func(d *DDL) bool { return d.hasColumn(x.table, name) })
 			if t.flaw != nil {
 				continue
 			}
@@ -253,7 +256,8 @@ func (e *enterer) prepareJournal() error {
 		// After a crash, the first DDL waits until the lease of the old TiDB has expired.
 		creating := progress.Begin(e.FS, "creating "+journal)
 		err := e.catalog.createJournal()
-		if creating.End(); err != nil {
+		creating.End()
+		if err != nil {
 			return err
 		}
 	}
@@ -296,9 +300,11 @@ func (e *enterer) count(a *attempt) error {
 	e.counting.Lock()
 	defer e.counting.Unlock()
 	r := e.result
-	r.Entered, r.EnteredBefore = r.Entered+int64(len(a.group)), r.EnteredBefore+int64(a.enteredBefore)
+	r.Entered += int64(len(a.group))
+	r.EnteredBefore += int64(a.enteredBefore)
 	for _, c := range a.conflicts {
-		if r.Failed++; len(r.Conflicts) < maxConflicts {
+		r.Failed++
+		if len(r.Conflicts) < maxConflicts {
 			r.Conflicts = append(r.Conflicts, *c)
 		}
 		e.OnConflict(*c)

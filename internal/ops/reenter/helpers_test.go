@@ -25,8 +25,9 @@ type columns = map[string]any
 
 // history builds a deleted-rows file.
 type history struct {
-	lines []map[string]any
-	rows  map[string]columns
+	lines  []map[string]any
+	rows   map[string]columns
+	doubts []string
 }
 
 func keyOf(table string, handle int) string { return fmt.Sprintf("%X%016X", table, handle) }
@@ -60,7 +61,7 @@ func (h *history) write(t testing.TB) string {
 			return strings.Compare(a["key"].(string),
 				b["key"].(string))
 		})
-	lines[len(lines)-1]["end"] = columns{"to_ts": testT, "lines": len(lines)}
+	lines[len(lines)-1]["end"] = columns{"to_ts": testT, "lines": len(lines), "doubts": h.doubts}
 	var content strings.Builder
 	for _, l := range lines {
 		check(t, json.NewEncoder(&content).Encode(l))
@@ -118,8 +119,9 @@ func (s testServer) want(sql, want string) {
 }
 
 func (s testServer) options(file string) Options {
-	return Options{FS: fsys.NewOS(), File: file, Server: sqlclient.Server{Host: "localhost", User: "root",
-		OptionFile: writeFile(s.t, "my.cnf", "[client]\nsocket="+s.Socket())}}
+	return Options{FS: fsys.NewOS(), File: file,
+		Server: sqlclient.Server{Host: "localhost", User: "root",
+			OptionFile: writeFile(s.t, "my.cnf", "[client]\nsocket="+s.Socket())}}
 }
 
 const bankSQL = `CREATE TABLE accounts (id INT PRIMARY KEY, name VARCHAR(99), balance DECIMAL(9, 2),

@@ -28,7 +28,8 @@ func (s *session) createJournal() error {
 		return err
 	}
 	const duplicateColumn, unknownColumn = 1060, 1054
-	if _, err = s.hasRow("SELECT row_count FROM %s LIMIT 0", journal); errorNumber(err) != unknownColumn {
+	_, err = s.hasRow("SELECT row_count FROM %s LIMIT 0", journal)
+	if errorNumber(err) != unknownColumn {
 		return err
 	}
 	_, err = s.exec("ALTER TABLE " + journal + " ADD " + rowCountColumn)
@@ -83,7 +84,8 @@ const intoJournal = "INSERT IGNORE INTO " + journal + " (start_ts, row_count) VA
 
 // noteRepeated records that the server has a DDL.
 func (e *enterer) noteRepeated(d *DDL) (err error) {
-	if d.isRepeated = true; !e.DryRun {
+	d.isRepeated = true
+	if !e.DryRun {
 		_, err = e.catalog.exec(fmt.Sprintf("%s(%s,0)", intoJournal, d.Transaction))
 	}
 	return err

@@ -79,7 +79,8 @@ func (l *lane) plan(list []*pending) (_ *attempt, err error) {
 				return nil, err
 			}
 		}
-		switch a.taken++; {
+		a.taken++
+		switch {
 		case !p.isSelected:
 		case p.wasEntered:
 			a.enteredBefore++
@@ -151,7 +152,8 @@ func (l *lane) try(w *writer, group []*pending, keeps bool) error {
 		err = w.write(l.sourcesOf(group))
 	}
 	if err == nil && keeps {
-		if _, err = l.session.exec(commit); !isRejection(err) && !l.DryRun {
+		_, err = l.session.exec(commit)
+		if !isRejection(err) && !l.DryRun {
 			l.hasCommitted.Store(true)
 		}
 		if err == nil {

@@ -61,7 +61,8 @@ func findParts(window []*pending) []int {
 		parent[i] = i
 		for _, c := range p.changes {
 			rows := c.rowMarks()
-			if link(i, rows[:], true); c.form != nil {
+			link(i, rows[:], true)
+			if c.form != nil {
 				link(i, c.touched(c.form.uniques), true)
 				link(i, c.touched(c.form.referenced), true)
 				link(i, c.computedMarks(), true)

@@ -86,7 +86,8 @@ func (d *draft) note(p *pending, isLeftOut bool) error {
 			}
 		}
 		if d.size() > d.lineage.limit {
-			return &errs.Error{Class: errs.ErrUnsupported, Op: "remember the rows that are left out",
+			return &errs.Error{Class: errs.ErrUnsupported,
+				Op:     "remember the rows that are left out",
 				Reason: fmt.Sprint("they are more than ", d.lineage.limit),
 				Advice: hint.Say("run the same command with more memory: `--memory SIZE`")}
 		}
@@ -113,8 +114,8 @@ func (d *draft) findConflict(p *pending) (conflict *Conflict, err error) {
 	slices.Sort(own)
 	need := func(c *change, m mark, verb string) {
 		if start := d.creatorOf(m); start != 0 && conflict == nil {
-			conflict = c.conflict(p.transaction, fmt.Sprintf("it %s a row of transaction %s, which "+
-				"is left out", verb, start))
+			conflict = c.conflict(p.transaction,
+				fmt.Sprintf("it %s a row of transaction %s, which is left out", verb, start))
 			conflict.DependsOn = start
 		}
 	}

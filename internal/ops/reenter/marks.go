@@ -65,7 +65,8 @@ func (f *form) valueMark(set columnSet, r rowsql.Row) mark {
 	for _, i := range set.columns {
 		data := r.Values[i].Data
 		if c := f.Columns[i]; c.IsText() {
-			if data = bytes.TrimRight(data, " "); !strings.HasSuffix(c.Type.Collate, "_bin") {
+			data = bytes.TrimRight(data, " ")
+			if !strings.HasSuffix(c.Type.Collate, "_bin") {
 				data = bytes.Map(foldLetter, norm.NFD.Bytes(data))
 			}
 		}

@@ -109,7 +109,8 @@ func (r *request) run() error {
 		r.setting = setting{}
 		return err
 	}
-	if r.setting = r.lastSetting; len(matched) != len(r.wants) {
+	r.setting = r.lastSetting
+	if len(matched) != len(r.wants) {
 		return fmt.Errorf("the server has answered %d of %d statements", len(matched), len(r.wants))
 	}
 	for i, want := range r.wants {

@@ -117,3 +117,34 @@ func TestRevertRefusesTheClusterAndMissingTables(t *testing.T) {
 	_, err = Revert(t.Context(), o)
 	wantError(t, err, "no table shop.orders")
 }
+
+func TestRevertRefusesTriggers(t *testing.T) {
+	s, o := startSink(t)
+	s.query("CREATE TRIGGER closed AFTER DELETE ON accounts FOR EACH ROW DELETE FROM orders")
+	_, err := Revert(t.Context(), o)
+	wantError(t, err, "shop.accounts has a trigger")
+	s.want(bankSummary, bankAtEnd)
+}
+
+// The user of a changefeed needs no rights on the tables of reenter.
+func TestRevertNeedsOnlyTheRightsOfTheChangefeed(t *testing.T) {
+	s, o := startSink(t)
+	s.query("CREATE USER feed@localhost; GRANT ALL ON shop.* TO feed@localhost; " +
+		"GRANT ALL ON tidb_cdc.* TO feed@localhost")
+	o.Server.User = "feed"
+	s.revert(o)
+	s.want(bankSummary, bankAtT)
+}
+
+// TiCDC writes JSON in its own way, and a sink in another zone has the same times.
+func TestRevertComparesJSONByItsMeaning(t *testing.T) {
+	s := startServer(t, `CREATE TABLE t (id INT PRIMARY KEY, j JSON, at TIMESTAMP NULL,
+			hour INT AS (HOUR(at)) STORED);
+		INSERT INTO t (id, j, at) VALUES (1, '{"b":7,"a":"*/"}', '2026-01-01 10:00:00')`)
+	h := new(history)
+	h.atT("shop.t", 1, columns{"id": "1", "j": "[]", "at": "2026-01-01 01:00:00+00:00"})
+	h.put(1, "shop.t", 1,
+		columns{"id": "1", "j": `{"a": "*/", "b": 7.0}`, "at": "2026-01-01 10:00:00+00:00"})
+	s.revert(RevertOptions{Options: s.options(h.write(t))})
+	s.want("SELECT * FROM t", "1 [] 2026-01-01 01:00:00 6") // the server's zone is +05:00
+}

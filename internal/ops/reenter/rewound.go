@@ -43,7 +43,8 @@ func (e *enterer) checkRewound() error {
 			return nil
 		}
 		isPresent, isAbsent, err := e.lookFor(t)
-		switch checked++; {
+		checked++
+		switch {
 		case err != nil:
 			return err
 		case isPresent && !isAbsent:
@@ -137,7 +138,8 @@ func (e *enterer) hasAny(c *change, versions []rowsql.Row) (found, exists bool, 
 	if c.isUpdate() {
 		columns = c.changed
 	}
-	rows := slices.DeleteFunc(slices.Clone(versions), func(r rowsql.Row) bool { return !r.Exists() })
+	rows := slices.DeleteFunc(slices.Clone(versions),
+		func(r rowsql.Row) bool { return !r.Exists() })
 	for some := range slices.Chunk(rows, checkedRows) {
 		matches, err := e.catalog.findMatches(c.form, some, columns, " LIMIT 100")
 		if err != nil || slices.ContainsFunc(matches, func(i int) bool { return i >= 0 }) {

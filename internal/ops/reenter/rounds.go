@@ -55,7 +55,8 @@ func (c *change) canAbsorb(next *change) bool {
 
 // absorb makes c end with the row of next. It still compares all that either has compared.
 func (c *change) absorb(next *change) {
-	if c.To = next.To; c.From.Exists() {
+	c.To = next.To
+	if c.From.Exists() {
 		c.changed, c.compared = union(c.changed, next.changed), union(c.compared, next.compared)
 	}
 }

@@ -75,7 +75,8 @@ func (s *session) prepare() error {
 	}
 	// The name in VERSION() is a setting of TiDB, but only TiDB runs the comment.
 	err := s.query("SELECT 0 /*T! + 1 */, VERSION(), @@max_allowed_packet", func(r []string) {
-		switch s.target = rowsql.MySQL; {
+		s.target = rowsql.MySQL
+		switch {
 		case r[0] == "1":
 			s.target = rowsql.TiDB
 		case strings.Contains(r[1], "MariaDB"):
@@ -86,8 +87,8 @@ func (s *session) prepare() error {
 	if err != nil || s.target != rowsql.TiDB {
 		return err
 	}
-	// TiDB must not repeat a transaction by itself, because nobody would count its rows. A sink that
-	// serves reads from the sync points of TiCDC refuses writes, unless the last one is off.
+	// TiDB must not repeat a transaction by itself, because nobody would count its rows. A sink
+	// that serves reads from the sync points of TiCDC refuses writes, unless the last one is off.
 	const unknownVariable = 1193
 	_, err = s.exec(rowsql.AllowAutoRandom + rowsql.AllowForeignText +
 		"SET tidb_retry_limit = 0; SET tidb_enable_external_ts_read = OFF")

@@ -61,7 +61,8 @@ func (t *sinkTable) eachBatch(onlyAtT bool, use func([]version) error) error {
 			if err == nil && key != "" && key != l.key {
 				err = add(earliest, true)
 			}
-			if key, earliest = l.key, c.From; err != nil || onlyAtT {
+			key, earliest = l.key, c.From
+			if err != nil || onlyAtT {
 				return err
 			}
 			return add(c.To, false)
@@ -81,7 +82,8 @@ func (t *sinkTable) decode(l *line) (rowsql.Change, error) {
 	if err != nil || f == nil {
 		return c, err
 	}
-	if t.form = f; f.lacks != "" {
+	t.form = f
+	if f.lacks != "" {
 		return c, mismatchf("only the sink has the column %s of %s", f.lacks, t.name)
 	}
 	return c, nil
@@ -173,7 +175,8 @@ func (t *sinkTable) refuseOthers(batch []version) error {
 			fewest = columns
 		}
 	}
-	return t.refuse(other, "equals no version in the file: it differs in "+strings.Join(fewest, ", "))
+	return t.refuse(other,
+		"equals no version in the file: it differs in "+strings.Join(fewest, ", "))
 }
 
 func (t *sinkTable) refuse(r rowsql.Row, problem string) error {

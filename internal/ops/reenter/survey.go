@@ -59,7 +59,8 @@ func (e *enterer) readFile() error {
 		if l.key != key {
 			key, newest = l.key, at.offset
 		}
-		if history.add(l); l.kind == mvcc.KeyMeta || history.isCopy(l) {
+		history.add(l)
+		if l.kind == mvcc.KeyMeta || history.isCopy(l) {
 			return nil
 		}
 		e.firstStart, e.lastStart = min(e.firstStart, l.start), max(e.lastStart, l.start)
@@ -95,7 +96,8 @@ func (e *enterer) survey() (selected int64, err error) {
 	obstacles := map[Obstacle]Unenterable{}
 	count := func(o Obstacle, n int64, isAskedFor bool) {
 		u := obstacles[o]
-		if u.Reason, u.Transactions = o, u.Transactions+n; isAskedFor {
+		u.Reason, u.Transactions = o, u.Transactions+n
+		if isAskedFor {
 			u.Selected += n
 		}
 		obstacles[o] = u
@@ -126,7 +128,8 @@ func (e *enterer) survey() (selected int64, err error) {
 	for shape, c := range e.shapes {
 		isSelected := (e.All || slices.Contains(e.Shapes, shape)) && !c.isMaybePartial
 		if c.transactions > 0 {
-			e.result.Shapes = append(e.result.Shapes, Shape{shape, c.transactions, isSelected, c.list()})
+			e.result.Shapes = append(e.result.Shapes,
+				Shape{shape, c.transactions, isSelected, c.list()})
 		}
 		if c.isMaybePartial {
 			count(MaybePartial, c.transactions, true)
@@ -163,7 +166,8 @@ func (c *shapeCount) add(t *transaction) {
 		}
 	}
 	for _, e := range t.effects {
-		if c.effects[e] = true; e.columns == "" {
+		c.effects[e] = true
+		if e.columns == "" {
 			count(Write{Table: e.table, Change: string(e.verb)})
 			continue
 		}

@@ -51,8 +51,9 @@ func newCatalog(s *session, zone *time.Location) (*catalog, error) {
 		return c, nil
 	}
 	return c, s.query("SELECT @@global.time_zone, @@system_time_zone", func(r []string) {
-		// Only TiDB has the name of its system's zone. The others have an abbreviation, such as CST.
-		if c.zoneName = r[0]; r[0] == "SYSTEM" && (s.target == rowsql.TiDB || r[1] == "UTC") {
+		// Only TiDB has the name of its system's zone. Others have an abbreviation, such as CST.
+		c.zoneName = r[0]
+		if r[0] == "SYSTEM" && (s.target == rowsql.TiDB || r[1] == "UTC") {
 			c.zoneName = r[1]
 		}
 		c.zone, _ = export.ParseZone(c.zoneName) // readTable refuses the tables that need it
@@ -128,8 +129,8 @@ func (c *catalog) readTable(t *table, name string) error {
 		return mismatchf("cannot use the definition of %s: %v", t.name, err)
 	}
 	if c.zone == nil && rowsql.NeedsZone(t.info) {
-		return mismatchf("%s depends on the time zone, and the server only calls its zone %s: pass "+
-			"--time-zone", t.name, c.zoneName)
+		return mismatchf("%s depends on the time zone, and the server only calls its zone %s: "+
+			"pass --time-zone", t.name, c.zoneName)
 	}
 	if c.target == rowsql.TiDB { // it has one engine, and no triggers
 		return nil

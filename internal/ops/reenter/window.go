@@ -149,8 +149,8 @@ func (w *windows) lookUp(window []*pending) error {
 		at := slices.IndexFunc(replacing, func(d *DDL) bool { return d.touches(p.effects) })
 		switch {
 		case ok && rows != 0 && rows < p.rows:
-			p.conflict = newConflict(p.transaction, fmt.Sprintf("an earlier run has entered only %d "+
-				"of its %d rows, from another file", rows, p.rows))
+			p.conflict = newConflict(p.transaction, fmt.Sprintf("an earlier run has entered only "+
+				"%d of its %d rows, from another file", rows, p.rows))
 		case ok:
 			p.wasEntered = true
 		case at >= 0:
@@ -170,7 +170,8 @@ func (e *enterer) eachChange(p *pending, use func(*change) error) error {
 }
 
 func (e *enterer) readChanges(t *transaction, use func(*change) error) error {
-	return e.index.eachEntry(t.first, t.count, func(at *entry) error { return e.readEntry(at, use) })
+	return e.index.eachEntry(t.first, t.count,
+		func(at *entry) error { return e.readEntry(at, use) })
 }
 
 // readEntry calls use for the change of an entry, if it has one.

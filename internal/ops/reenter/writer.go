@@ -30,7 +30,8 @@ func (w *writer) write(rounds []changeSource) error {
 					return nil
 				}
 				hasForeignKeys = hasForeignKeys || c.form.foreignKeys != nil
-				if c.addTo(w.request, w.step); w.isStepwise && w.send() != nil {
+				c.addTo(w.request, w.step)
+				if w.isStepwise && w.send() != nil {
 					w.culprit = c
 				}
 				return w.err
@@ -65,7 +66,8 @@ func (w *writer) checkForeignKeys(rounds []changeSource) (err error) {
 				}}
 				watched[link{c.form, k}] = children
 			}
-			if k.Watch(c.form.Table, c.Change, children); w.isStepwise {
+			k.Watch(c.form.Table, c.Change, children)
+			if w.isStepwise {
 				children.Flush()
 			}
 		}
