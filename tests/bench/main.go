@@ -14,7 +14,8 @@
 // For recover --quick, see runner.quick. For costs that must grow like the work, see costCases. For
 // a lost site at a real size, see runner.site. For reset with its default flags, see
 // runner.release and runner.values. For entire outages, from check to the start by resume, see
-// runner.pasted. For the cost of very many regions on a host, see runner.regions.
+// runner.pasted. For the cost of very many regions on a host, see runner.regions. For
+// reenter against the mysql client, see runner.reenter.
 //
 //	BENCH_SCALE  rows, 1 is 6 million write records (default 0.2)
 //	BENCH_RUNS   how often each side runs, on a fresh copy each time (default 3); the median counts
@@ -122,7 +123,8 @@ func bench() error {
 		return fmt.Errorf("BENCH_RUNS is %q", os.Getenv("BENCH_RUNS"))
 	}
 	want := strings.Split(os.Getenv("BENCH_SHAPES"), ",")
-	if want[0] == "" || slices.Contains(want, pasted.name) {
+	if want[0] == "" || slices.Contains(want, pasted.name) ||
+		slices.Contains(want, reentered.name) {
 		if err := enterOwnNetwork(); err != nil {
 			return err
 		}
@@ -141,7 +143,8 @@ func bench() error {
 	var failed error
 	// quick comes last: it runs in this process, whose peak of memory all later children report.
 	for _, s := range append(slices.Clone(shapes), release, values, tables, cluster, tenfold,
-		grown, largeCluster, linked, large, costs, busy, site, regionsShape, pasted, quick) {
+		grown, largeCluster, linked, large, costs, busy, site, regionsShape, pasted, reentered,
+		quick) {
 		if named := slices.Contains(want, s.name); !named &&
 			(want[0] != "" || slices.Contains(onlyNamed, s.name)) {
 			continue
@@ -172,6 +175,8 @@ func bench() error {
 			run = b.site
 		case regionsShape.name:
 			run = b.regions
+		case reentered.name:
+			run = b.reenter
 		case pasted.name:
 			run = b.pasted
 		}

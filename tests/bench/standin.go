@@ -40,7 +40,7 @@ func enterOwnNetwork() error {
 	}
 	runtime.LockOSThread() // Pdeathsig follows the thread
 	if err := cmd.Run(); cmd.ProcessState == nil {
-		return fmt.Errorf("the shape %s needs a network namespace: %w", pasted.name, err)
+		return fmt.Errorf("these shapes need a network namespace: %w", err)
 	}
 	os.Exit(cmd.ProcessState.ExitCode())
 	return nil
