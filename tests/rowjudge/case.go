@@ -113,8 +113,7 @@ var (
 	actions = []string{"", "ON DELETE CASCADE", "ON DELETE CASCADE ON UPDATE CASCADE",
 		"ON DELETE SET NULL ON UPDATE SET NULL"}
 
-	// The first two generated columns do not depend on the session. MariaDB refuses the last three,
-	// or cannot keep their indexes right.
+	// The first two generated columns do not depend on the session. The last three need TiDB.
 	generated = [][2]string{{"bigint", "AS (n*2) STORED"}, {"int", "AS (u+1) VIRTUAL"},
 		{"date", "AS (DATE(at)) STORED"}, {"int", "AS (HOUR(at)) STORED"},
 		{"decimal(20,9)", "AS (u/7) STORED"}, {"date", "AS (DATE(at)) VIRTUAL"},
@@ -207,14 +206,20 @@ func (g *generator) step(percent, ddl, marked int) (s step) {
 	return s
 }
 
+// isPlain tells whether the tables must have a key, and must not depend on the session. The script
+// of diff needs TiDB for _tidb_rowid, and for its probe of generated columns.
+func (g *generator) isPlain() bool { return g.mode == modeDiff && !g.isTiDB }
+
+// canIndexByZone tells whether an index may have a virtual result that depends on the zone. MariaDB
+// cannot keep such an index right. The probe of diff reads its entries, which only TiKV has.
+func (g *generator) canIndexByZone() bool { return g.isReal || g.isTiDB && g.mode != modeDiff }
+
 func (g *generator) addTable(name string, isRelated bool) {
 	exists := g.has(100, true)
-	// The script of diff needs TiDB for _tidb_rowid, and for its probe of generated columns.
-	isPlain := g.mode == modeDiff && !g.isTiDB
 	keys := parentKeys
 	if !isRelated || name == "t2" {
 		keys = slices.Concat(parentKeys, otherKeys)
-		if !isPlain {
+		if !g.isPlain() {
 			keys = append(keys, hiddenKeys...)
 		}
 	}
@@ -247,9 +252,9 @@ func (g *generator) addTable(name string, isRelated bool) {
 		}
 	}
 	forms := generated
-	if isPlain {
+	if g.isPlain() {
 		forms = forms[:2]
-	} else if !g.isTiDB {
+	} else if !g.canIndexByZone() {
 		forms = forms[:5]
 	}
 	if form := draw(g, forms); g.has(40, exists) {
@@ -287,7 +292,8 @@ func (g *generator) addForeignKey(t *table, exists bool) {
 
 func (g *generator) addPartitions(t *table, exists bool) {
 	by := draw(g, []string{"RANGE (id)", "RANGE (id)", "HASH (id)"})
-	if g.IntN(2) == 0 && (t.isKeyless() || strings.Contains(t.key.clause, "at)")) {
+	if g.IntN(2) == 0 && !g.isPlain() &&
+		(t.isKeyless() || strings.Contains(t.key.clause, "at)")) {
 		by = "KEY (at)"
 	}
 	if g.has(50, exists && strings.HasPrefix(t.key.idType, "int")) {
@@ -320,7 +326,8 @@ func (g *generator) addIndexes(t *table, exists bool) {
 		{10, 100, []part{{"u", "(MD5(%s))"}}},
 	} {
 		isUnique, isGlobal := g.IntN(100) < x.unique, g.IntN(2) == 0 && g.isTiDB
-		isPossible := t.column(x.parts[0].tag) != nil && (g.isTiDB || x.parts[0].form[0] != '(')
+		isPossible := t.column(x.parts[0].tag) != nil &&
+			(g.canIndexByZone() || x.parts[0].form[0] != '(')
 		if g.has(x.percent, exists && isPossible) {
 			t.addIndex(index{fmt.Sprint("i", i), int64(i + 2), isUnique, isGlobal, x.parts})
 		}

@@ -157,8 +157,9 @@ func (d *database) read() rows {
 			facts = append(facts, d.r.factOf(c))
 		}
 		from := func(partition, clause string) {
-			selects = append(selects, fmt.Sprintf("SELECT CONCAT_WS('|', '%s', '%s', %s) "+
-				"FROM %[1]s %[4]s USE INDEX ()", t.name, partition, strings.Join(facts, ", "), clause))
+			selects = append(selects, fmt.Sprintf(
+				"SELECT CONCAT_WS('|', '%s', '%s', %s) FROM %[1]s %[4]s USE INDEX ()",
+				t.name, partition, strings.Join(facts, ", "), clause))
 		}
 		for _, p := range t.partitions {
 			from(p.name, "PARTITION ("+p.name+")")

@@ -69,6 +69,8 @@ type Verdict struct {
 	Kind, Detail string
 	// Story has the statements and the commands.
 	Story []string
+	// Script is the output of diff.
+	Script string
 	// Tried counts the transactions of reenter, and the runs of the other commands. The program has
 	// Refused some. Needless has the reasons of those that would have done no harm.
 	Tried, Refused int

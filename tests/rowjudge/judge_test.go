@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 
 var (
 	seeds  = flag.String("seeds", "", "cases with spaces between: a seed, FIRST-LAST, or SEED/PARTS")
+	mode   = flag.String("mode", "", "only the cases of reenter, unrewound, revert or diff")
 	shrink = flag.Int("shrink", 1, "shrink a case of so many kinds of findings")
 )
 
@@ -80,5 +82,7 @@ func play(t *testing.T, address string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	cases = slices.DeleteFunc(cases,
+		func(c Case) bool { return *mode != "" && generate(c, dialect{}).mode != *mode })
 	(&Judge{T: t, Tool: tool, Address: address}).Test(cases, *shrink)
 }

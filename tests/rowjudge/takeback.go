@@ -3,6 +3,7 @@ package rowjudge
 import (
 	"cmp"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -75,6 +76,8 @@ func (r *run) selectForDiff() (flags []string, reverted []*event) {
 	return flags, reverted
 }
 
+var utcSuffix = regexp.MustCompile(`(\d)\+00:00'`)
+
 // judgeDiff lets the twin play everything but the reverted transactions. The script must lead to
 // the same tables, or change nothing and fail.
 func (r *run) judgeDiff(stores []string) {
@@ -91,10 +94,14 @@ func (r *run) judgeDiff(stores []string) {
 		}
 	}
 	before := r.db.read()
+	if !r.isTiDB { // the script is for TiDB: MariaDB finds no time with a zone in an index
+		script = utcSuffix.ReplaceAll(script, []byte("$1'"))
+	}
 	client, _ := exec.LookPath("mariadb")
 	_, clientSaid, clientStatus := r.execute(script, cmp.Or(client, "mysql"),
 		append([]string{"--no-defaults", "--comments", "--user=root"}, r.clientFlags()...)...)
-	r.tell("$ mysql < script   # status %d", clientStatus)
+	r.tell("%s$ mysql < script   # status %d\n%s", said, clientStatus, clientSaid)
+	r.verdict.Script = string(script)
 
 	later := slices.DeleteFunc(slices.Clone(events[slices.Index(events, reverted[0]):]),
 		func(e *event) bool { return slices.Contains(reverted, e) })
