@@ -219,7 +219,8 @@ func (g *generator) addTable(name string, isRelated bool) {
 	keys := parentKeys
 	if !isRelated || name == "t2" {
 		keys = slices.Concat(parentKeys, otherKeys)
-		if !g.isPlain() {
+		// --revert refuses a table without a key, so that the case would show little else.
+		if !g.isPlain() && (g.mode != modeRevert || g.oneIn(4, "keyless")) {
 			keys = append(keys, hiddenKeys...)
 		}
 	}

@@ -108,8 +108,7 @@ func (j *Judge) Judge(cases []Case) []Verdict {
 	verdicts, batches := make([]Verdict, len(cases)), map[string][]*run{}
 	for i, c := range cases {
 		j.cases++
-		r := &run{Judge: j, plot: generate(c, j.dialect), number: j.cases, verdict: &verdicts[i],
-			reasons: map[*event]string{}}
+		r := &run{Judge: j, plot: generate(c, j.dialect), number: j.cases, verdict: &verdicts[i]}
 		r.db = &database{r: r, name: fmt.Sprint("case", r.number)}
 		r.twin = &database{r: r, name: fmt.Sprint("twin", r.number), isTwin: true}
 		verdicts[i] = Verdict{Case: c, Mode: r.mode}
@@ -228,8 +227,6 @@ type run struct {
 	mayReuseKeys bool
 	// retired has the ids that the application will not take: see writeNewer.
 	retired []string
-	// reasons says why reenter has left out a transaction.
-	reasons map[*event]string
 }
 
 func (r *run) tell(format string, args ...any) {

@@ -1,6 +1,7 @@
 package rowjudge
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -35,11 +36,13 @@ type operator struct {
 	twinHas    map[*event]bool
 	// isDisturbed: something is excluded, or the application has written. So conflicts can occur.
 	isDisturbed bool
+	// reasons says why reenter has first left out a transaction.
+	reasons map[*event]string
 }
 
 func (r *run) newOperator() *operator {
 	o := &operator{run: r, flags: append(r.zoneFlags(), "--all"), entered: map[*event]bool{},
-		repeated: map[*event]bool{}, twinHas: map[*event]bool{}}
+		repeated: map[*event]bool{}, twinHas: map[*event]bool{}, reasons: map[*event]string{}}
 	if r.oneIn(3, "by shape") {
 		var a answer
 		out, _, _ := r.execute(nil, r.Tool, "reenter", r.file, "--json")
@@ -74,9 +77,12 @@ func (e *event) either(uid string) *row {
 	return e.before[uid]
 }
 
+const forceFlag = "--force=not-rewound"
+
 func (o *operator) enter() (a answer, status int, said string) {
 	out, said, status := o.reenter(append(o.amountFlags(), o.flags...)...)
-	if err := json.Unmarshal(out, &a); err != nil || status > 1 {
+	isGuarded := status == 1 && strings.Contains(said, forceFlag)
+	if err := json.Unmarshal(out, &a); (err != nil || status > 1) && !isGuarded {
 		o.fail("reenter fails", "status %d: %s", status, said)
 	}
 	return a, status, said
@@ -143,11 +149,10 @@ func (r *run) judgeReenter() {
 // runOnce runs reenter and judges the result. If reenter stops at DDL, the operator decides.
 func (o *operator) runOnce() (isStopped bool) {
 	a, status, said := o.enter()
-	if force := "--force=not-rewound"; strings.Contains(said, force) &&
-		!slices.Contains(o.flags, force) {
+	if strings.Contains(said, forceFlag) && !slices.Contains(o.flags, forceFlag) {
 		o.wantRows("a refusal has written", o.twin.read())
 		o.refuse(true, said)
-		o.flags = append(o.flags, force)
+		o.flags = append(o.flags, forceFlag)
 		a, status, said = o.enter()
 	}
 	o.followJournal()
@@ -175,7 +180,7 @@ func (o *operator) runOnce() (isStopped bool) {
 			o.fail("refused without a cause", "%s: %s", o.label(e), reason)
 		default:
 			isLeftOut, o.isDisturbed = true, true
-			o.reasons[e] = reason
+			o.reasons[e] = cmp.Or(o.reasons[e], reason)
 		}
 	}
 	if (status == 1) != (isLeftOut || a.StoppedAt != nil) {

@@ -37,7 +37,10 @@ func (r *run) judgeRevert() {
 	r.verdict.Tried++
 	if _, said, status := r.reenter(append(r.zoneFlags(), "--revert")...); status != 0 {
 		r.wantRows("a refusal has written", ahead)
-		r.refuse(!hasDDL && r.db.schema.find((*table).isKeyless) == nil, said)
+		if !hasDDL && r.db.schema.find((*table).isKeyless) == nil && !r.isRepeatedHour(said) {
+			r.fail("refused without a cause", "%s", said)
+		}
+		r.refuse(false, said)
 		return
 	}
 	r.wantRows("tables differ", atT)
