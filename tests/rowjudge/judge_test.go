@@ -75,8 +75,9 @@ func play(t *testing.T, address string) {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
-	const whole, sample = 1000, 100
-	first := int(fixtures.Seed(t)-1)*whole + fixtures.Offset(whole/sample)*sample + 1
+	// The seeds above these blocks stay unseen, for counts that are published.
+	const blocks, whole, sample = 13_000, 1000, 100
+	first := int((fixtures.Seed(t)-1)%blocks)*whole + fixtures.Offset(whole/sample)*sample + 1
 	cases, err := ParseCases(cmp.Or(*seeds,
 		fmt.Sprint(first, "-", first+fixtures.Sample(sample, whole)-1)))
 	if err != nil {

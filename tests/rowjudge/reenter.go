@@ -116,8 +116,7 @@ func (r *run) judgeReenter() {
 	}
 	// Some operators first add the tables, columns and partitions that the rows will need.
 	for _, e := range r.history {
-		isAdding := slices.Contains([]int{createTable, addColumn, addPartition}, e.job)
-		if e.isDDL && !(isAdding && r.oneIn(3, "adds first")) {
+		if e.isDDL && !(e.onlyAdds() && r.oneIn(3, "adds first")) {
 			break
 		} else if e.isDDL && o.repeat(e) {
 			o.mirror(e)
@@ -144,6 +143,10 @@ func (r *run) judgeReenter() {
 	r.wantRows("tables differ", r.twin.read())
 	r.wantIndexes(r.twin.readIndexes())
 	o.countRefusals()
+}
+
+func (e *event) onlyAdds() bool {
+	return slices.Contains([]int{createTable, addColumn, addPartition}, e.job)
 }
 
 // runOnce runs reenter and judges the result. If reenter stops at DDL, the operator decides.
@@ -200,6 +203,9 @@ func (o *operator) decide(id, commit mvcc.TS) {
 		o.fail("wrong stop", "%s is no DDL, or is decided", id)
 	}
 	e := o.history[i]
+	if e.onlyAdds() && o.repeated[e] {
+		o.fail("wrong stop", "the server already has %s", o.label(e))
+	}
 	o.catchUp(e.commit, nil)
 	if o.repeated[e] {
 		o.flags = append(o.flags, "--repeated", id.String())

@@ -102,7 +102,7 @@ func (j *Judge) Test(cases []Case, kindsToShrink int) {
 			}
 			tried, refused, needless = tried+v.Tried, refused+v.Refused, needless+len(v.Needless)
 			if len(cases) == 1 {
-				t.Log(v, "\n", v.Script)
+				t.Log(strings.Join(v.Story, "\n"), "\n", v.Script)
 			}
 			for _, reason := range v.Needless {
 				t.Logf("case %s: %s refuses needlessly: %.400s", v.Case, mode,
