@@ -161,10 +161,6 @@ func TestFileWithoutEnd(t *testing.T) {
 	}
 	_, err = Revert(t.Context(), RevertOptions{Options: o.Options})
 	wantError(t, err, "no-end")
-
-	o.File = writeFile(t, "f", `{"has_end":true,`+old[1:])
-	_, err = Enter(t.Context(), o)
-	wantError(t, err, "cut off")
 }
 
 func TestEditorsDoNoHarm(t *testing.T) {

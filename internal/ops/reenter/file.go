@@ -35,8 +35,7 @@ type line struct {
 	kind, keyspace, metaKey string
 	tableID                 int64
 
-	hasEnd bool         // only in the first line
-	end    gjson.Result // only in the last line
+	end gjson.Result // only in the last line
 }
 
 // parseLine returns false if text is no line of a deleted-rows file. text must be valid JSON.
@@ -69,8 +68,6 @@ func parseLine(text string) (l line, ok bool) {
 			isPartial = v.Bool()
 		case "only_indexes_missing":
 			lacksOnlyIndexes = v.Bool()
-		case "has_end":
-			l.hasEnd = v.Bool()
 		case "end":
 			l.end = v
 		}
@@ -171,7 +168,6 @@ func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, e
 	defer progress.Begin(f.fs, "reading the deleted-rows file").Reads(f.size).End()
 	var last line
 	var number, count, offset int64
-	var promisesEnd bool
 	err := f.eachText(extent{0, f.size}, copyTo, func(text string) error {
 		at := extent{offset, int64(len(text))}
 		offset, number = offset+at.length, number+1
@@ -195,7 +191,7 @@ func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, e
 		} else if !ok {
 			return f.refuse(fmt.Sprint("line ", number, " is damaged"))
 		}
-		count, promisesEnd = count+1, promisesEnd || last.hasEnd
+		count++
 		return use(&last, at)
 	})
 	switch {
@@ -205,8 +201,6 @@ func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, e
 		return closing{}, f.refuse("it is empty")
 	case last.end.IsObject():
 		return f.parseClosing(last.end, count)
-	case promisesEnd:
-		return closing{}, f.refuse("it is cut off or filtered: its last line has no field end")
 	case !f.mayLackEnd:
 		return closing{}, &errs.Error{Class: errs.ErrProblems, Op: "use", Path: f.path,
 			Reason: "its last line has no field end, so it may be cut off or filtered",

@@ -178,11 +178,7 @@ func (p *pipeline) writeInOrder(ctx context.Context, w io.Writer, wrote func(lin
 			return errs.Interrupted(ctx)
 		}
 		if b.lines > 0 {
-			text := b.text[:len(b.text)-len(lineEnd)]
-			if p.lines == 0 {
-				heldBack, text = []byte(fileStart), text[len("{"):]
-			}
-			if err := writeAll(w, heldBack, text); err != nil {
+			if err := writeAll(w, heldBack, b.text[:len(b.text)-len(lineEnd)]); err != nil {
 				return err
 			}
 			heldBack, p.lines = []byte(lineEnd), p.lines+b.lines

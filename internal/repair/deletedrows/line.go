@@ -17,7 +17,6 @@ import (
 // Each version is one line of JSON, with these fields in this order. Those in brackets can be
 // absent. docs/runbooks/deleted-rows.md explains them to users.
 //
-//	[has_end]             only in the first line: it tells a cut file from one of an old release
 //	commit_ts, commit_time, transaction, table, [partition], change
 //	[row]                 absent for a Delete, and if the value matches no schema
 //	key, key_decoded
@@ -36,9 +35,8 @@ import (
 // The lines are encoded by hand, because encoding/json takes several times as long as the rewind.
 // A test compares the two.
 
-// fileStart replaces the brace with which the first line begins. lineEnd follows the last field of
-// each line.
-const fileStart, lineEnd = `{"has_end":true,`, "}\n"
+// lineEnd follows the last field of a line.
+const lineEnd = "}\n"
 
 // encodeEnd returns the rest of the last line. Its field shows a reader that no line is missing. A
 // line of its own would break the readers that expect a version in each line.
