@@ -111,25 +111,6 @@ func sameName(a, b name) bool { return strings.EqualFold(string(a), string(b)) }
 // HiddenKey tells whether rows are stored under a number that is in no column.
 func (t *TableInfo) HiddenKey() bool { return !t.PKIsHandle && t.Primary() == nil }
 
-// Unique returns the columns whose values no two rows may share, alone or together. It leaves out
-// the key under which rows are stored: that never changes. computed tells whether one of them
-// follows from other columns.
-func (t *TableInfo) Unique() (columns map[*Column]bool, computed bool) {
-	columns = map[*Column]bool{}
-	for _, x := range t.Indexes {
-		clustered := x.Primary && t.IsCommonHandle
-		if !x.Unique || clustered {
-			continue
-		}
-		for _, p := range x.Columns {
-			c := t.Columns[p.Offset]
-			columns[c] = true
-			computed = computed || c.Generated != ""
-		}
-	}
-	return columns, computed
-}
-
 // Enforced tells whether the server obeys the key. Before v6.6, TiDB only noted foreign keys.
 func (f *ForeignKey) Enforced() bool {
 	active := f.State == Public || f.State == stateNone

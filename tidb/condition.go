@@ -74,10 +74,6 @@ func (t *TableInfo) NeedsPartition() bool {
 // InPrimaryKey tells whether the column is a part of the primary key.
 func (c *Column) InPrimaryKey() bool { return c.Type.has(flagPrimary) }
 
-// Compares tells whether Equals adds something to Where. For a text in the primary key it does,
-// because Where compares by the collation.
-func (c *Column) Compares() bool { return !c.InPrimaryKey() || c.Type.isText() }
-
 // IsText tells whether the values are strings with a collation.
 func (c *Column) IsText() bool { return c.Type.isText() }
 
