@@ -132,10 +132,9 @@ func TestRevertWithGeneratedColumns(t *testing.T) {
 	want := s.readRows(t, "u_day")
 	s.query(t, "DELETE FROM shop.u_day")
 	revert += fmt.Sprint(" --checkpoint ", to-1) // the sink has none of the rows yet
-	s.reenter(t, file, revert, 1, "column day", "+05:00")
+	s.reenter(t, file, revert+" --dry-run", 0, "time zone +05:00 was used for shop.u_day")
 	s.wantRows(t, nil, "u_day")
-	s.query(t, "SET GLOBAL time_zone = '+00:00'")
-	s.reenter(t, file, revert, 0)
+	s.reenter(t, file, revert+" --time-zone +00:00", 0) // that of the dump
 	s.wantRows(t, want, "u_day")
 }
 
@@ -163,7 +162,7 @@ func TestRevertRefuses(t *testing.T) {
 		"lost stores": {newStores(t, "tidb-torn-in-job").rewind(t, rewindTornShop), "",
 			"(other-loss)"},
 		"truncated":       {file[:len(file)-1], "", "no field end"},
-		"empty":           {nil, "", "no field end"},
+		"empty":           {nil, "", "it is empty"},
 		"filtered":        {file[1:], "", fmt.Sprintf("%d of %d lines", len(file)-1, len(file))},
 		"released format": {edit(file, func(l line) { delete(l, "end") }), "", "no field end"},
 		"unreadable":      {ofOrders(func(l line) { delete(l, "row") }), "", "unreadable"},
@@ -259,7 +258,7 @@ func TestReenterWithoutIndexEntries(t *testing.T) {
 	before := s.readRows(t, "u_bystander")
 	partial := edit(c.rewind(t, resetTo(to)), func(l line) { l["partial"] = []byte("true") })
 	const flags = atSink + " --shape shop.u_bystander=1"
-	s.reenter(t, partial, flags, 16, "known to be partial")
+	s.reenter(t, partial, flags, 1, "known to be partial")
 	s.wantRows(t, before, "u_bystander")
 	s.reenter(t, edit(partial, func(l line) { l["only_indexes_missing"] = []byte("true") }),
 		flags, 0, "1 entered")

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -22,12 +23,18 @@ import (
 type sink struct {
 	*mariadb.Server
 	home string // has the .my.cnf that names the socket
+	port string
 }
 
 func startSink(t *testing.T) *sink {
 	fixtures.Long(t)
 	t.Parallel()
-	s := &sink{Server: mariadb.Start(t), home: t.TempDir()}
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	check(t, err)
+	port := fmt.Sprint(listener.Addr().(*net.TCPAddr).Port)
+	check(t, listener.Close())
+	s := &sink{home: t.TempDir(), port: port,
+		Server: mariadb.Start(t, "--skip-networking=0", "--bind-address=127.0.0.1", "--port="+port)}
 	check(t, os.WriteFile(filepath.Join(s.home, ".my.cnf"),
 		[]byte("[client]\nsocket="+s.Socket()+"\n"), 0o600))
 	return s
@@ -97,7 +104,8 @@ func (s *sink) reenterBytes(t *testing.T, content []byte, flags string, status i
 	path := filepath.Join(t.TempDir(), "lost.jsonl")
 	check(t, os.WriteFile(path, content, 0o600))
 	cmd := exec.Command(filepath.Join(command, "tikv-repair"),
-		append([]string{"reenter", path}, strings.Fields(flags)...)...)
+		append([]string{"reenter", path},
+			strings.Fields(strings.Replace(flags, "PORT", s.port, 1))...)...)
 	cmd.Env = append(os.Environ(), "HOME="+s.home, "MYSQL_PWD=", "COLUMNS=10000")
 	out, _ := cmd.CombinedOutput()
 	isMissing := func(text string) bool { return !bytes.Contains(out, []byte(text)) }
@@ -106,9 +114,9 @@ func (s *sink) reenterBytes(t *testing.T, content []byte, flags string, status i
 	}
 }
 
-// The flags with which reenter reaches the sink. For localhost, it uses the socket.
+// The flags with which reenter reaches the sink.
 const (
-	atSink = "--host localhost --port 3306 --user root"
+	atSink = "--host localhost --port PORT --user root"
 	revert = "--revert " + atSink
 )
 
