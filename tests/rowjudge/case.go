@@ -108,7 +108,7 @@ var (
 		{"bigint /*T![auto_rand] AUTO_RANDOM */", "PRIMARY KEY (id)" + clustered, "%d"},
 	}
 	// TiDB finds the rows of hiddenKeys by _tidb_rowid.
-	hiddenKeys = []keyForm{{"int", "", "%d"}, {"int", "", "%d"}, {"int", "UNIQUE (id)", "%d"}}
+	hiddenKeys = []keyForm{{"int", "", "%d"}, {"int", "", "%d"}, {"int", "UNIQUE id (id)", "%d"}}
 
 	actions = []string{"", "ON DELETE CASCADE", "ON DELETE CASCADE ON UPDATE CASCADE",
 		"ON DELETE SET NULL ON UPDATE SET NULL"}

@@ -140,6 +140,8 @@ func (s *store) definition(in *schema, t *table, database string, base int64) *t
 				"binary").Replace(c.Type.Charset + "_bin")
 		}
 	}
+	// The parser takes a foreign key for an index without a name.
+	info.Indexes = slices.DeleteFunc(info.Indexes, func(x *tidb.Index) bool { return x.Name == "" })
 	for _, x := range info.Indexes {
 		x.ID = 1
 		for _, known := range t.indexes {
