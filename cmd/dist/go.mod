@@ -1,6 +1,6 @@
 module github.com/tikv-repair/tikv-repair/cmd/dist
 
-go 1.26.8
+go 1.27.5
 
 require (
 	github.com/CycloneDX/cyclonedx-go v0.12.0

@@ -1,7 +1,7 @@
 // A module of its own: what is shipped must not depend on etcd's server.
 module github.com/tikv-repair/tikv-repair/tests/oracle/etcd/judge
 
-go 1.26.8
+go 1.27.5
 
 require (
 	github.com/coreos/go-semver v0.3.0
