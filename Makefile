@@ -94,7 +94,7 @@ tour: build ## test the main jobs of one store and of a fleet, with all their ou
 	tests/demo/tour.sh
 
 .PHONY: fleet
-fleet: build ## play --kube and docs/fleet on fixtures: Ansible, Kubernetes, tiup (root; Python 3; ansible-core from PyPI)
+fleet: build ## play --kube and docs/fleet on fixtures: Ansible, Kubernetes, tiup (root; Python 3.15; ansible-core from PyPI)
 	tests/fleet/run.sh
 
 .PHONY: hosts
@@ -203,7 +203,7 @@ golden: ## rewrite committed golden files from what the code does now; then read
 	echo go test -count=1 $$pkgs -rewrite; go test -count=1 $$pkgs -rewrite
 
 .PHONY: bench
-bench: build ## rewind against tikv-ctl's and BR's way, and dump against mariadb-dump, on generated stores (librocksdb-dev, g++; BENCH_SCALE=0.2, 1 is 6 million records); without BENCH_SHAPES then bench-plan and bench-open
+bench: build ## rewind against tikv-ctl's and BR's way, and dump against mariadb-dump, on generated stores (librocksdb-dev, GCC 16; BENCH_SCALE=0.2, 1 is 6 million records); without BENCH_SHAPES then bench-plan and bench-open
 	@mkdir -p .cache/bench/bin
 	go build -o .cache/bench/bin/bench ./tests/bench
 	.cache/bench/bin/bench
@@ -228,7 +228,7 @@ JUDGED = go list -tags rocksdb -f '{{.ImportPath}} {{join .Imports " "}} {{join 
 	| awk '/tests\/oracle\/|linxGnu\/grocksdb/ { print $$1 }' | grep -vE '/tests/(crash|badinput)'
 
 .PHONY: oracle
-oracle: oracle-deps ## compare with real RocksDB, raft-engine, etcd and MariaDB; a missing judge fails (librocksdb-dev, rocksdb-tools, Java, Rust, mariadb-server)
+oracle: oracle-deps ## compare with real RocksDB, raft-engine, etcd and MariaDB; a missing judge fails (librocksdb-dev, rocksdb-tools, Java 25, Maven, Rust 1.100, mariadb-server)
 	$(JUDGED_TEST) $$($(JUDGED))
 	TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -run RocksDB ./tests/badinput
 
@@ -239,7 +239,7 @@ test-all: oracle-deps ## the tests of test, exhaustive, crash and oracle, each o
 .PHONY: oracle-deps
 oracle-deps: $(ORACLE_JARS) $(RAFTENGINE_JUDGE) $(ETCD_JUDGE) ## fetch real RocksDB (rocksdbjni, Maven Central), build real raft-engine (crates.io) and etcd
 
-# All clones share the compiled crates, as they share Go's packages. Cargo before 1.91 ignores the variable.
+# All clones share the compiled crates, as they share Go's packages.
 $(RAFTENGINE_JUDGE): export CARGO_BUILD_BUILD_DIR ?= {cargo-cache-home}/build/tikv-repair
 $(RAFTENGINE_JUDGE): $(RAFTENGINE)/Cargo.toml $(RAFTENGINE)/Cargo.lock $(wildcard $(RAFTENGINE)/src/*.rs)
 	cargo build --release --locked --manifest-path $(RAFTENGINE)/Cargo.toml

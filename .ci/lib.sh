@@ -51,20 +51,13 @@ trap summary EXIT
 trap 'exit 130' INT # or the summary of an aborted run would say 0
 trap 'exit 143' TERM
 
-# install_judges [PACKAGE…] installs RocksDB, the tools of "make oracle-deps", and more packages.
+# install_judges [PACKAGE…] installs RocksDB, and more packages.
 install_judges() {
   local sudo=()
   [[ $(id -u) == 0 ]] || sudo=(sudo -n)
-  local packages=(gcc g++ librocksdb-dev rocksdb-tools libsnappy-dev zlib1g-dev libbz2-dev
-    liblz4-dev libzstd-dev "$@")
-  command -v javac > /dev/null || packages+=(default-jdk-headless)
-  command -v mvn > /dev/null || packages+=(maven)
   "${sudo[@]}" apt-get update -q
-  # Debian 12's cargo is too old for raft-engine; cargo-web is the one there that follows the releases.
-  if ! command -v cargo > /dev/null; then
-    if apt-cache show cargo-web > /dev/null 2>&1; then packages+=(cargo-web); else packages+=(cargo); fi
-  fi
-  "${sudo[@]}" apt-get install -q -y --no-install-recommends "${packages[@]}"
+  "${sudo[@]}" apt-get install -q -y --no-install-recommends gcc g++ librocksdb-dev rocksdb-tools \
+    libsnappy-dev zlib1g-dev libbz2-dev liblz4-dev libzstd-dev "$@"
 }
 
 # prepare [PACKAGE…] installs and builds the judges. From then on, a missing judge is a failure.

@@ -11,8 +11,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    # .ci/run needs Debian with Go, and installs all other tools itself.
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     timeout-minutes: 60
     env:
       GOTOOLCHAIN: auto # the version in go.mod
@@ -24,4 +23,5 @@ jobs:
           fetch-depth: 0 # packages take their version from the tags
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/languages
       - run: .ci/run

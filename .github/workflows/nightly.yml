@@ -15,9 +15,8 @@ jobs:
       matrix:
         stage: [fuzz, fleet, hosts, browser, tour, dist, race, outages, long, suites]
     runs-on: ubuntu-latest
-    # .ci/nightly needs Debian with Go, and installs all other tools itself.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged # fleet and hosts create namespaces
     timeout-minutes: 360
     env:
@@ -28,13 +27,14 @@ jobs:
           fetch-depth: 0 # packages take their version from the tags
           persist-credentials: false
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/languages
       - run: .ci/nightly ${{ matrix.stage }}
 
   # Only here: it needs Go's database of vulnerabilities, and its verdict changes without a commit.
   govulncheck:
     runs-on: ubuntu-latest
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
     timeout-minutes: 30
     env:
       GOTOOLCHAIN: auto

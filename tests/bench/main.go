@@ -236,7 +236,7 @@ func (b *runner) build() error {
 		if newer(p, src, filepath.Join(filepath.Dir(src), "tikvlike.h")) {
 			continue
 		}
-		if out, err := exec.Command("g++", "-O2", "-std=c++17", "-o", p, src, "-lrocksdb",
+		if out, err := exec.Command("g++", "-O2", "-std=c++23", "-o", p, src, "-lrocksdb",
 			"-lpthread").CombinedOutput(); err != nil {
 			return fmt.Errorf("compile %s (it needs g++ and librocksdb-dev): %w\n%s", src, err, out)
 		}

@@ -13,11 +13,8 @@ CGO_ENABLED=0 go build -trimpath -buildvcs=false -o "$UNPACK" ./tests/demo/unpac
 install_tiup() { :; }
 install_ansible() {
   [[ ! -e $ANSIBLE_BIN/ansible-playbook ]] || return 0
-  # A distribution builds its Python with profiles. One of pyenv takes a third longer.
-  local python=/usr/bin/python3
-  $python -c 'import ensurepip, sys; assert sys.version_info >= (3, 11)' 2> /dev/null || python=python3
-  $python -m venv --clear "$cache/ansible"
-  "$ANSIBLE_BIN/pip" install --quiet --disable-pip-version-check 'ansible-core==2.19.*'
+  python3 -m venv --clear "$cache/ansible"
+  "$ANSIBLE_BIN/pip" install --quiet --disable-pip-version-check 'ansible-core==2.22.*'
 }
 install_kubernetes() {
   CGO_ENABLED=0 go test -c -trimpath -buildvcs=false -vet=off -o "$cache/kube.test" ./tests/fleet || return

@@ -151,7 +151,8 @@ func classes(v Version) (string, error) {
 		return "", err
 	}
 	defer os.RemoveAll(tmp)
-	args := append([]string{"-J-XX:TieredStopAtLevel=1", "-cp", jarFile, "-d", tmp}, sources...)
+	args := append([]string{"-J-XX:TieredStopAtLevel=1", "--release=25", "-cp", jarFile, "-d", tmp},
+		sources...)
 	if _, err := run("javac", args...); err != nil {
 		return "", err
 	}
@@ -257,7 +258,7 @@ func java(tb testing.TB, v Version, class string, args ...string) []string {
 		tb.Fatal(err)
 	}
 	return append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:+ErrorFileToStderr",
-		"-Djava.library.path=" + classDir,
+		"--enable-native-access=ALL-UNNAMED", "-Djava.library.path=" + classDir,
 		"-cp", jarFile + string(filepath.ListSeparator) + classDir,
 		class}, args...)
 }
