@@ -75,7 +75,7 @@ func reference(root *cobra.Command) string {
 				}
 			})
 			parts := []string{"tikv-repair " + cmd.Use, strings.TrimPrefix(cmd.Long, readsOnly),
-				strings.TrimSuffix(own.FlagUsagesWrapped(100), "\n")}
+				strings.TrimSuffix(term.FlagUsages(own, 100), "\n")}
 			fmt.Fprintf(&sections, "\n## %s\n\n%s.\n\n```text\n%s\n```\n", cmd.Name(), cmd.Short,
 				strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }),
 					"\n\n"))
@@ -86,9 +86,9 @@ func reference(root *cobra.Command) string {
 		fmt.Fprintf(&b, "- %s: %s\n", g.Title, strings.Join(links, ", "))
 	}
 	fmt.Fprintf(&b, "%s\n## Shared flags\n\n```text\n%s```\n", &sections,
-		shared.FlagUsagesWrapped(100))
+		term.FlagUsages(shared, 100))
 	fmt.Fprintf(&b, "\n## Flags of all commands\n\n```text\n%s```\n",
-		root.PersistentFlags().FlagUsagesWrapped(100))
+		term.FlagUsages(root.PersistentFlags(), 100))
 	fmt.Fprintf(&b, "\n## Exit status\n\n```text\n%s```\n",
 		strings.TrimPrefix(term.ExitHelp, "Exit status:\n"))
 	return b.String()

@@ -145,8 +145,23 @@ func writeCommands(b *strings.Builder, cmd *cobra.Command, all bool) {
 
 func writeFlags(b *strings.Builder, title string, flags *pflag.FlagSet) {
 	if flags.HasAvailableFlags() {
-		fmt.Fprintf(b, "\n%s:\n%s", title, flags.FlagUsagesWrapped(helpWidth))
+		fmt.Fprintf(b, "\n%s:\n%s", title, FlagUsages(flags, helpWidth))
 	}
+}
+
+// FlagUsages returns the help of some flags. pflag would append [=true|false] to each switch, which
+// nobody types, and which takes the room of the descriptions.
+func FlagUsages(flags *pflag.FlagSet, width int) string {
+	plain := pflag.NewFlagSet("", pflag.ContinueOnError)
+	plain.SortFlags = false
+	flags.VisitAll(func(f *pflag.Flag) {
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value} // without IsBoolFlag
+		}
+		plain.AddFlag(&shown)
+	})
+	return plain.FlagUsagesWrapped(width)
 }
 
 // The list of commands has the order in which an operator needs them.
