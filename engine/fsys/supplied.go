@@ -5,6 +5,8 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -124,16 +126,16 @@ func LineAt(text []byte, offset int64) int {
 
 // WithLine adds the line to an error of syntax in a JSON text.
 func WithLine(text []byte, err error) error {
-	var syntax *json.SyntaxError
-	if !errors.As(err, &syntax) {
+	if !errors.As(err, new(*json.SyntaxError)) {
 		return err
 	}
 	// The offset of err may be relative to a part of the text, so parse the entire text again.
-	textErr := json.Unmarshal(text, new(json.RawMessage))
-	if !errors.As(textErr, &syntax) {
+	syntax, ok := errors.AsType[*jsontext.SyntacticError](jsonv2.Unmarshal(text,
+		new(jsontext.Value), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true)))
+	if !ok {
 		return err
 	}
-	at := max(syntax.Offset-1, 0)
+	at := min(syntax.ByteOffset, max(int64(len(text))-1, 0))
 	return fmt.Errorf("line %d: %w", LineAt(text, at), AtCharacter(text[at:], err))
 }
 

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -342,11 +343,13 @@ func explainSyntax(b []byte, err error) error {
 	if !ok || !bytes.HasPrefix(b, []byte(FileStart)) {
 		return fmt.Errorf("not a plan: %w", err)
 	}
-	line := 1 + bytes.Count(b[:max(syntax.Offset-1, 0)], []byte("\n"))
-	if syntax.Offset >= int64(len(b)) {
-		return fmt.Errorf("the plan is cut short: it ends in line %d", line)
+	lineAt := func(end int) int { return 1 + bytes.Count(b[:max(end-1, 0)], []byte("\n")) }
+	_, cause := jsontext.NewDecoder(bytes.NewReader(b)).ReadValue()
+	if errors.Is(cause, io.ErrUnexpectedEOF) {
+		return fmt.Errorf("the plan is cut short: it ends in line %d", lineAt(len(b)))
 	}
-	return fmt.Errorf("the plan was changed after tikv-repair made it: line %d: %v", line, err)
+	return fmt.Errorf("the plan was changed after tikv-repair made it: line %d: %v",
+		lineAt(int(syntax.Offset)), err)
 }
 
 // matchesHash tells whether hash is that of the compact JSON b, with its own member empty.
