@@ -239,7 +239,7 @@ func TestFileMarksMissingIndexEntries(t *testing.T) {
 	t.Parallel()
 	marks := map[string][]string{}
 	for _, l := range newStores(t, "tidb-torn-in-job").rewind(t, rewindTornShop) {
-		mark := fmt.Sprintf("%s,%s", l["partial"], l["only_indexes_missing"])
+		mark := string(l["partial"]) + "," + string(l["only_indexes_missing"])
 		if txn := string(l["transaction"]); !slices.Contains(marks[mark], txn) {
 			marks[mark] = append(marks[mark], txn)
 		}
