@@ -344,7 +344,7 @@ func (r *Rows) Value() ([]byte, error) {
 			fmt.Sprintf("the value of the version committed at %s is missing", r.row.commit), nil)
 	}
 	// Add advice to damage that has none yet.
-	if errors.Is(err, errs.ErrCorrupt) && errs.Next(err) == "" {
+	if errors.Is(err, errs.ErrCorrupt) && errs.Advice(err) == nil {
 		err = r.corruptError("read value", CFDefault, key, "", err)
 	}
 	return v, err

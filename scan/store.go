@@ -246,7 +246,7 @@ func (s *Store) finishOpening(dir string, err error) (*Store, error) {
 
 // withMendAdvice adds the next step to an error about damaged files.
 func withMendAdvice(dir string, err error) error {
-	if !errors.Is(err, errs.ErrCorrupt) || errs.Next(err) != "" {
+	if !errors.Is(err, errs.ErrCorrupt) || errs.Advice(err) != nil {
 		return err
 	}
 	return &errs.Error{Class: errs.ErrMendable, Op: "open store", Path: dir, Err: err,

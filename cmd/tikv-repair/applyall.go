@@ -35,12 +35,7 @@ func (a *app) keepPlan(r *repair.ClusterResult, file string) error {
 
 // keptPlanDoc says how to apply the plan that keepPlan has written.
 func keptPlanDoc(file string, dirs, pds []string) *term.Doc {
-	// Backticks enclose a suggested command. %F is a file, and %D are data directories.
-	next := hint.Say("`apply --plan %F %D`", file, dirs)
-	for _, dir := range pds {
-		next[0].Command = append(next[0].Command, hint.Arg{Text: "--pd"},
-			hint.Arg{Text: dir, Kind: hint.Dir})
-	}
+	next := hint.Say("`apply --plan %F %D %s`", file, dirs, hint.PDFlags(pds))
 	d := new(term.Doc)
 	d.Section("No store has changed. The plan is in %s. To apply it:", file).Line("%s", next)
 	return d

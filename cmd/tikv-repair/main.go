@@ -77,7 +77,7 @@ func addCommands(c *term.App) {
 		a.addDeploymentSupport(cmd)
 	}
 	// If a suggested next step needs a flag that reset lacks, suggest recover instead.
-	a.Instead = map[string]hint.Message{"reset": hint.Say("`recover --to-ts T DIR…`")}
+	a.Instead = map[string]hint.Command{"reset": hint.Args("recover --to-ts T")}
 	a.Root.RunE = a.printStartScreen
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -192,12 +191,8 @@ func (a *app) showOrRefuse(d *term.Doc, screen render.CommandInfo, all []problem
 		return nil
 	}
 	reason, next := screen.Refusal(found)
-	next = slices.Clone(a.Fit(next))
-	for i, part := range next {
-		if part.Flags != nil {
-			next[i] = hint.Part{Command: append(term.Line(a.Args)[0].Command, part.Flags...)}
-		}
-	}
+	next = a.Fit(next).CompleteFlags(
+		func(flags []hint.Arg) hint.Message { return term.Line(a.Args, flags...) })
 	return withoutStop(&errs.Error{Class: errs.ErrProblems, Op: screen.Command, Reason: reason,
 		Advice: next})
 }

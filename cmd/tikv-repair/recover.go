@@ -124,11 +124,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	// gets the operator's command line with --to-ts replaced (WithT).
 	screen := a.screen(command, planner.Forced)
 	screen.Consistent = term.WithT(a.Args, term.Consistent)
-	screen.History = func(flags []hint.Arg) hint.Message {
-		history := hint.Say("`history %D`", dirs)
-		history[0].Command = slices.Insert(history[0].Command, 1, flags...)
-		return history
-	}
+	screen.History = hint.Say("`history %D`", dirs).With
 	// Only recover gets this, because reset cannot run without a T or with lost stores. There is no
 	// choice either if some stores have this rewind already.
 	if command == "recover" && !last.Coverage.RewindsTo(planner.ToTS) {

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -12,26 +11,52 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/discover"
 )
 
-// scenarios are the entries of the start screen: a situation, and the command to type in it. The
-// words in capitals are placeholders. README.md shows the same commands, in the form that forTiup
-// returns.
-var scenarios = [][2]string{
-	{"The cluster is down, or was restored from snapshots", "check PD-DIR DIR…"},
-	{"A release or a person corrupted rows", "reset --to-ts T --pd PD-DIR DIR…"},
-	{"One statement was wrong", "history --since T1 --until T2 DIR…"},
-	{"Only the data is needed", "dump --at T --format sql -o OUT DIR…"},
-	{"One store does not start. The others run", "check DIR"},
-	{"Replicas of a running cluster differ", "compare DIR DIR…"},
-	{"A disk is full", "inspect --space DIR"},
-	{"Another release of TiKV is to start", "check --for RELEASE DIR"},
-	{"One region needs a manual fix", "region DIR"},
+// places are the words by which the commands of the start screen name a cluster.
+type places struct {
+	pds, pdFlags []hint.Arg
+	// several are at least two stores.
+	one, several, all []hint.Arg
 }
 
-// forTiup rewrites a command of scenarios for a cluster that tiup manages. For example, "check
-// PD-DIR DIR…" becomes "check --tiup CLUSTER", and "check DIR" becomes "check HOST:DIR".
-func forTiup(command string) string {
-	return strings.NewReplacer(" --pd PD-DIR", "", " DIR DIR…", " --tiup CLUSTER",
-		" DIR…", " --tiup CLUSTER", " DIR", " HOST:DIR", " PD-DIR", "").Replace(command)
+// inTiup is for a cluster that tiup manages. README.md shows the commands in this form.
+var inTiup = places{one: hint.Args("HOST:DIR"), several: hint.Args("--tiup CLUSTER"),
+	all: hint.Args("--tiup CLUSTER")}
+
+// placesOf returns the directories in f. It has a placeholder where no directory is suitable.
+func placesOf(f discover.Found) places {
+	p := places{pds: hint.Args("PD-DIR"), pdFlags: hint.Args("--pd PD-DIR"), one: hint.Args("DIR"),
+		several: hint.Args("DIR DIR…"), all: hint.Args("DIR…")}
+	if len(f.PDs) > 0 {
+		p.pds, p.pdFlags = hint.Args("%D", f.PDs), hint.PDFlags(f.PDs)
+	}
+	if stores := hint.Args("%D", f.Stores); len(stores) == 1 {
+		p.all, p.one = stores, stores
+	} else if len(stores) > 1 {
+		p.all, p.several = stores, stores
+	}
+	return p
+}
+
+// scenario is an entry of the start screen: a situation, and the command to type in it.
+type scenario struct {
+	situation string
+	command   hint.Message
+}
+
+func (p places) scenarios() []scenario {
+	return []scenario{
+		{"The cluster is down, or was restored from snapshots",
+			hint.Say("`check %s %s`", p.pds, p.all)},
+		{"A release or a person corrupted rows",
+			hint.Say("`reset --to-ts T %s %s`", p.pdFlags, p.all)},
+		{"One statement was wrong", hint.Say("`history --since T1 --until T2 %s`", p.all)},
+		{"Only the data is needed", hint.Say("`dump --at T --format sql -o OUT %s`", p.all)},
+		{"One store does not start. The others run", hint.Say("`check %s`", p.one)},
+		{"Replicas of a running cluster differ", hint.Say("`compare %s`", p.several)},
+		{"A disk is full", hint.Say("`inspect --space %s`", p.one)},
+		{"Another release of TiKV is to start", hint.Say("`check --for RELEASE %s`", p.one)},
+		{"One region needs a manual fix", hint.Say("`region %s`", p.one)},
+	}
 }
 
 // printStartScreen runs if no command is given. It prints the scenarios, with the data directories
@@ -50,14 +75,14 @@ func startDoc(found discover.Found) *term.Doc {
 	if len(soleCluster.Clusters) > 1 {
 		soleCluster = discover.Found{}
 	}
+	where := placesOf(soleCluster)
+	if len(found.Stores) == 0 {
+		where = inTiup
+	}
 	d := new(term.Doc)
-	for i, scenario := range scenarios {
-		situation, command := scenario[0], scenario[1]
-		if len(found.Stores) == 0 {
-			command = forTiup(command)
-		}
-		d.Line("%s:", situation)
-		d.Command("%s", fillInDirs(command, soleCluster))
+	for i, s := range where.scenarios() {
+		d.Line("%s:", s.situation)
+		d.Command("%s", s.command)
 		if i == 0 {
 			d.Line("It prints the command that repairs the cluster. In other cases:")
 			d.Gap()
@@ -86,40 +111,6 @@ func startDoc(found discover.Found) *term.Doc {
 	d.Line("Every repair shows a preview, and asks for confirmation. All commands: `help`")
 	d.Line("If TiKV, PD or TiDB prints an error, search for its text in docs/errors.md.")
 	return d
-}
-
-// fillInDirs replaces the placeholders in a command of scenarios by the directories in f. For
-// example, "check PD-DIR DIR…" becomes "check /pd /kv1 /kv2". A placeholder without a suitable
-// directory stays.
-func fillInDirs(command string, f discover.Found) hint.Message {
-	words := strings.Fields(command)
-	// "DIR DIR…" asks for at least two stores. If fewer were found, both placeholders stay.
-	if len(f.Stores) > 1 {
-		words = strings.Fields(strings.Replace(command, " DIR DIR…", " DIR…", 1))
-	}
-	var args []hint.Arg
-	for i, word := range words {
-		var dirs []string
-		switch {
-		case word == "PD-DIR":
-			dirs = f.PDs
-		// DIR… takes all stores, except in a remaining "DIR DIR…". DIR takes a store only if it is
-		// the last word, and the machine has exactly one store.
-		case word == "DIR…" && words[i-1] != "DIR",
-			word == "DIR" && len(f.Stores) == 1 && i == len(words)-1:
-			dirs = f.Stores
-		}
-		if len(dirs) == 0 {
-			args = append(args, hint.Arg{Text: word})
-		}
-		for n, dir := range dirs {
-			if n > 0 && words[i-1] == "--pd" { // each directory needs its own flag
-				args = append(args, hint.Arg{Text: "--pd"})
-			}
-			args = append(args, hint.Arg{Text: dir, Kind: hint.Dir})
-		}
-	}
-	return hint.Message{{Command: args}}
 }
 
 // addFound lists the directories of one cluster.

@@ -17,14 +17,15 @@ func TestStartIsREADME(t *testing.T) {
 	}
 	rows := regexp.MustCompile(`(?m)^\| ([A-Z].*?) \| (.*?) \| \[page\]`).FindAllStringSubmatch(
 		string(b), -1)
-	if !strings.Contains(string(b), "```sh\ntikv-repair "+forTiup(scenarios[0][1])) {
+	scenarios := inTiup.scenarios()
+	if !strings.Contains(string(b), "```sh\n"+scenarios[0].command.String()) {
 		t.Errorf("the README does not begin with %q", scenarios[0])
 	}
 	if len(rows) != len(scenarios) { // the last row is about errors.md
 		t.Fatalf("%d rows in the README, %d here", len(rows), len(scenarios))
 	}
 	for i, d := range scenarios[1:] {
-		if rows[i][1] != d[0] || rows[i][2] != "`tikv-repair "+forTiup(d[1])+"`" {
+		if rows[i][1] != d.situation || rows[i][2] != "`"+d.command.String()+"`" {
 			t.Errorf("%q is %q in the README", d, rows[i][1:])
 		}
 	}

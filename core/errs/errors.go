@@ -64,6 +64,8 @@ type Error struct {
 	Reason string // why
 	// Undecodable: Reason is in the terms of a file format, such as a wrong checksum of a block.
 	Undecodable bool
+	// DiskFails: the disk could not read some sectors, so the store must be copied first.
+	DiskFails bool
 	// Advice is what to do next.
 	Advice hint.Message
 	Err    error // cause
@@ -124,13 +126,23 @@ func Undecodablef(path string, off int64, format string, args ...any) *Error {
 
 // IsUndecodable tells whether an Error in err's tree is Undecodable.
 func IsUndecodable(err error) bool {
+	return find(err, func(e *Error) bool { return e.Undecodable }) != nil
+}
+
+// DiskFails tells whether an Error in err's tree has that field set.
+func DiskFails(err error) bool {
+	return find(err, func(e *Error) bool { return e.DiskFails }) != nil
+}
+
+// find returns the outermost Error in err's tree that matches; nil if there is none.
+func find(err error, matches func(*Error) bool) *Error {
 	var e *Error
 	for ; errors.As(err, &e); err = e.Err {
-		if e.Undecodable {
-			return true
+		if matches(e) {
+			return e
 		}
 	}
-	return false
+	return nil
 }
 
 // Unsupportedf reports legal content of path that this tool refuses by name.
@@ -172,7 +184,7 @@ func IO(op, path string, err error) error {
 	case errors.Is(err, syscall.EROFS):
 		out.Advice = hint.Words("mount the file system for writing; --dry-run works without that")
 	case errors.Is(err, syscall.EIO) && slices.Contains(readOps, op):
-		out.Advice = FailingDisk
+		out.Advice, out.DiskFails = FailingDisk, true
 	}
 	return out
 }
@@ -205,11 +217,8 @@ func IgnoreUnreadable(err error) error {
 
 // Advice returns the next step of the outermost Error in err's tree that has one.
 func Advice(err error) hint.Message {
-	var e *Error
-	for ; errors.As(err, &e); err = e.Err {
-		if e.Advice != nil {
-			return e.Advice
-		}
+	if e := find(err, func(e *Error) bool { return e.Advice != nil }); e != nil {
+		return e.Advice
 	}
 	return nil
 }

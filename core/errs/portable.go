@@ -45,6 +45,7 @@ type Portable struct {
 	Store  string       `json:"store,omitempty"`
 
 	Undecodable bool `json:"undecodable,omitempty"`
+	DiskFails   bool `json:"disk_fails,omitempty"`
 }
 
 // sentinels are the errors that survive Pack and Unpack, with their names in a Portable.
@@ -72,6 +73,7 @@ func Pack(err error) *Portable {
 	outer, classed := errors.AsType[*Error](err)
 	if classed {
 		p.Path, p.Region, p.Undecodable = outer.Path, outer.Region, IsUndecodable(err)
+		p.DiskFails = DiskFails(err)
 	} else if errors.As(err, new(*os.PathError)) || errors.As(err, new(syscall.Errno)) {
 		p.Class = "io"
 	}
@@ -95,7 +97,8 @@ func (p *Portable) Unpack() error {
 	for _, s := range sentinels {
 		if s.name == p.Class {
 			out.wrapped = append([]error{&Error{Class: s.err, Path: p.Path, Region: p.Region,
-				Reason: p.Reason, Advice: p.Next, Undecodable: p.Undecodable}}, out.wrapped...)
+				Reason: p.Reason, Advice: p.Next, Undecodable: p.Undecodable,
+				DiskFails: p.DiskFails}}, out.wrapped...)
 		}
 		for _, name := range p.Is {
 			if s.name == name {

@@ -12,69 +12,18 @@ import (
 // Program is the first word of every command.
 const Program = "tikv-repair"
 
-// Message is a sentence that may suggest commands. Say makes one.
+// Message is a sentence that may suggest commands. Say makes one. A semicolon divides it into
+// alternatives. This one has two, one with a Command and one with Flags:
+//
+//	to go back: `undo DIR`; to continue anyway: `--force=NAME`
 type Message []Part
 
-// Part is a part of a Text. Exactly one field is set.
+// Part is a part of a Message. Exactly one field is set.
 type Part struct {
-	Words string `json:"words,omitempty"`
-	// Command is a command line without Program.
-	Command []Arg `json:"command,omitempty"`
+	Words   string  `json:"words,omitempty"`
+	Command Command `json:"command,omitempty"`
 	// Flags are to be added to the command line that the operator has typed.
 	Flags []Arg `json:"flags,omitempty"`
-}
-
-// Arg is one word of a command line.
-type Arg struct {
-	Text string `json:"text"`
-	Kind Kind   `json:"kind,omitempty"`
-}
-
-// Flag is a long flag as the operator has typed it.
-type Flag struct {
-	Name string `json:"name"`
-	// Value is empty for a flag that takes none, and for SecretFlag.
-	Value string `json:"value,omitempty"`
-}
-
-// SecretFlag has a value that no printed command repeats, because people share the output.
-const SecretFlag = "master-key-command"
-
-// Args returns the flag as words of a command line.
-func (f Flag) Args() []Arg {
-	name := Arg{Text: "--" + f.Name}
-	switch {
-	case f.Name == SecretFlag:
-		return []Arg{name, {Text: "…"}}
-	case f.Value == "":
-		return []Arg{name}
-	case strings.HasPrefix(f.Value, "-"): // as a word of its own, it could be read as a flag
-		return []Arg{{Text: name.Text + "=" + f.Value, Kind: Value}}
-	}
-	return []Arg{name, {Text: f.Value, Kind: Value}}
-}
-
-// Kind says how an Arg is written for a shell.
-type Kind string
-
-const (
-	// Literal is our own word, such as a flag or the placeholder DIR. It is never quoted.
-	Literal Kind = ""
-	Value   Kind = "value"
-	File    Kind = "file"
-	// Dir is a data directory of TiKV or PD.
-	Dir Kind = "dir"
-)
-
-// String returns the word as a shell reads it. A path never looks like a flag.
-func (a Arg) String() string {
-	switch {
-	case a.Kind == Literal:
-		return a.Text
-	case a.Kind != Value && strings.HasPrefix(a.Text, "-"):
-		return Quote("./" + a.Text)
-	}
-	return Quote(a.Text)
 }
 
 func (p Part) String() string {
@@ -97,7 +46,7 @@ func (t Message) String() string {
 	return b.String()
 }
 
-// Words returns a text without commands. It interprets nothing in s.
+// Words returns a message without commands. It interprets nothing in s.
 func Words(s string) Message {
 	if s == "" {
 		return nil
@@ -111,9 +60,22 @@ func Words(s string) Message {
 //	Say("to go back: `undo %D`; to continue anyway: `--force=%s`", dir, name)
 //
 // In a command, %D is a data directory, %F a file, and every other verb a value. All are quoted for
-// a shell, and a []string gives one word for each element. Outside a command, %s also takes a Text.
+// a shell, and a []string gives one word for each element. %s also takes the []Arg of Args inside a
+// command, and a Message outside of one.
 func Say(format string, args ...any) Message {
 	var b Builder
+	b.format(format, args)
+	return b.Message()
+}
+
+// Args returns some words of a command line. The format is that of Say between backticks.
+func Args(format string, args ...any) []Arg {
+	b := Builder{inCommand: true}
+	b.format(format, args)
+	return b.args
+}
+
+func (b *Builder) format(format string, args []any) {
 	for {
 		literal, rest, found := strings.Cut(format, "%")
 		b.Literal(literal)
@@ -122,7 +84,7 @@ func Say(format string, args ...any) Message {
 			return !strings.ContainsRune("+-# .0123456789", r)
 		})
 		if !found || end < 0 {
-			return b.Text()
+			return
 		}
 		verb := "%" + rest[:end+1]
 		format = rest[end+1:]
@@ -144,6 +106,10 @@ func Say(format string, args ...any) Message {
 		switch v := arg.(type) {
 		case Message:
 			b.Append(v)
+		case Command:
+			b.args, b.inWord = append(b.args, v...), false
+		case []Arg:
+			b.args, b.inWord = append(b.args, v...), false
 		case []string:
 			for i, s := range v {
 				if i > 0 {
@@ -157,13 +123,13 @@ func Say(format string, args ...any) Message {
 	}
 }
 
-// Or divides the alternatives of a Text. In a format, it is always a Part of its own.
-const Or = "; "
+// or divides the alternatives of a Message. In a format, it is always a Part of its own.
+const or = "; "
 
-// Builder makes a Text out of our own words, in the notation of Say, and values of any origin.
+// Builder makes a Message out of our own words, in the notation of Say, and values of any origin.
 type Builder struct {
-	// text has the finished parts.
-	text Message
+	// parts has the finished parts.
+	parts Message
 	// inCommand is true between an opening and a closing backtick.
 	inCommand bool
 	// args are the words since the opening backtick. The closing one makes a Part of them.
@@ -190,10 +156,9 @@ func (b *Builder) Literal(s string) {
 			}
 			continue
 		}
-		// Or divides alternatives, and becomes a Part of its own.
-		for j, words := range strings.Split(piece, Or) {
+		for j, words := range strings.Split(piece, or) {
 			if j > 0 {
-				b.add(Part{Words: Or})
+				b.add(Part{Words: or})
 			}
 			b.add(Words(words)...)
 		}
@@ -209,7 +174,7 @@ func (b *Builder) Value(kind Kind, s string) {
 		last := &b.args[len(b.args)-1]
 		last.Text, last.Kind = last.Text+s, Value
 	default:
-		b.args, b.inWord = append(b.args, Arg{s, kind}), true
+		b.args, b.inWord = append(b.args, newArg(kind, s)), true
 	}
 }
 
@@ -228,18 +193,18 @@ func (b *Builder) toggleCommand() {
 
 // add appends parts, and joins the words of one alternative.
 func (b *Builder) add(parts ...Part) {
-	joins := func(p Part) bool { return p.Words != "" && p.Words != Or }
+	joins := func(p Part) bool { return p.Words != "" && p.Words != or }
 	for _, p := range parts {
-		if n := len(b.text) - 1; n >= 0 && joins(p) && joins(b.text[n]) {
-			b.text[n].Words += p.Words
+		if n := len(b.parts) - 1; n >= 0 && joins(p) && joins(b.parts[n]) {
+			b.parts[n].Words += p.Words
 		} else {
-			b.text = append(b.text, p)
+			b.parts = append(b.parts, p)
 		}
 	}
 }
 
-// Append adds a text. It is not for the inside of a command.
+// Append adds a message. It is not for the inside of a command.
 func (b *Builder) Append(t Message) { b.add(t...) }
 
-// Text returns what has been added.
-func (b *Builder) Text() Message { return b.text }
+// Message returns what has been added.
+func (b *Builder) Message() Message { return b.parts }

@@ -24,6 +24,13 @@ func TestSay(t *testing.T) {
 		{undo.MapDirs(func(dir string) string { return "h:" + dir }), "tikv-repair undo 'h:/a b'"},
 		{Say("`region DIR`, `undo DIR`").In("/d", "region"),
 			"tikv-repair region /d, tikv-repair undo DIR"},
+		{Say("`resume %s %s %D`", Args("--pd-url %s", "a b"), PDFlags(nil), "/d").With(Args("-n")),
+			"tikv-repair resume -n --pd-url 'a b' /d"},
+		{Say("`reset --pd PD-DIR DIR… %s`", "DIR…").
+			InCluster([]string{"a", "b"}, []string{"p", "q"}),
+			"tikv-repair reset --pd p --pd q a b 'DIR…'"},
+		{Say("`undo DIR`; `check DIR`").Including(undo),
+			"tikv-repair undo '/a b'; tikv-repair check DIR"},
 		{Say("a: `--yes`; b: `--force=x`; c: `mend --force=x DIR`").For(
 			func(flag string) bool { return flag == "yes" }),
 			"a: --yes; c: tikv-repair mend --force=x DIR"},
@@ -36,6 +43,19 @@ func TestSay(t *testing.T) {
 		if err != nil || json.Unmarshal(b, &back) != nil || !reflect.DeepEqual(back, c.got) {
 			t.Errorf("%s comes back as %#v: %v", b, back, err)
 		}
+	}
+}
+
+// Plans are hashed in JSON, and there a placeholder has no kind.
+func TestStoredPlaceholder(t *testing.T) {
+	const stored = `[{"command":[{"text":"undo"},{"text":"DIR"}]}]`
+	var read Message
+	if err := json.Unmarshal([]byte(stored), &read); err != nil {
+		t.Fatal(err)
+	}
+	written, _ := json.Marshal(read)
+	if string(written) != stored || read.In("/d").String() != "tikv-repair undo /d" {
+		t.Errorf("%#v is written as %s", read, written)
 	}
 }
 
@@ -63,7 +83,7 @@ func TestQuoteThroughShell(t *testing.T) {
 
 // The flags in a backup come from a host, which can give a value to a flag that takes none.
 func TestValueIsNoFlag(t *testing.T) {
-	got := FlagNames(Flag{Name: "all", Value: "--rsh=program"}.Args())
+	got := FlagNames(FlagArgs(Flag{Name: "all", Value: "--rsh=program"}))
 	if len(got) != 1 || got[0] != "all" {
 		t.Errorf("the words have the flags %q", got)
 	}

@@ -1,39 +1,31 @@
 package problem
 
-import (
-	"encoding/json"
-	"strings"
-)
-
 // Brief shortens the text j.What for a screen. If the reason comes from the parser of a damaged
-// file, such as a wrong checksum, Brief replaces it by the consequence for the operator.
+// file, such as a wrong checksum, Brief has the consequence for the operator in its place.
 func (j Record) Brief() string {
-	var d struct {
-		Reason      string `json:"reason"`
-		Undecodable bool   `json:"undecodable"`
-		Unknown     bool   `json:"unknown_records"`
+	const partlyUnreadable = "the file is damaged, and not all of it can be read"
+	if p, ok := Decode[*WALDamage](j); ok && p.Unknown {
+		return "the write-ahead log has records that TiKV never writes: the writes after them " +
+			"cannot be read"
+	} else if ok && p.Undecodable {
+		return "the write-ahead log is damaged or incomplete: the store may be missing recent " +
+			"writes"
 	}
-	if err := json.Unmarshal(j.Details, &d); err != nil {
-		return j.What
+	if p, ok := Decode[*UnreadableKeys](j); ok && p.Undecodable {
+		p.Reason = "the file is damaged"
+		return j.Lead + What(p)
 	}
-	before, after, found := strings.Cut(j.What, d.Reason)
-	if !found || !d.Undecodable && !d.Unknown {
-		return j.What
+	if p, ok := Decode[*RaftLogDamage](j); ok && p.Undecodable {
+		p.Reason = "regions of this store may be missing log entries"
+		return j.Lead + What(p)
 	}
-	switch j.Name {
-	case (*WALDamage)(nil).Name(): // the words before the reason are replaced, too
-		if d.Unknown {
-			return "the write-ahead log has records that TiKV never writes: the writes after " +
-				"them cannot be read" + after
-		}
-		return "the write-ahead log is damaged or incomplete: " +
-			"the store may be missing recent writes" + after
-	case (*UnreadableKeys)(nil).Name():
-		return before + "the file is damaged" + after
-	case (*RaftLogDamage)(nil).Name():
-		return before + "regions of this store may be missing log entries" + after
-	case (*DamagedFile)(nil).Name(), (*UnreadablePart)(nil).Name():
-		return before + "the file is damaged, and not all of it can be read" + after
+	if p, ok := Decode[*DamagedFile](j); ok && p.Undecodable {
+		p.Reason = partlyUnreadable
+		return j.Lead + What(p)
+	}
+	if p, ok := Decode[*UnreadablePart](j); ok && p.Undecodable {
+		p.Reason = partlyUnreadable
+		return j.Lead + What(p)
 	}
 	return j.What
 }

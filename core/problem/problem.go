@@ -123,6 +123,8 @@ type Record struct {
 	Details   json.RawMessage `json:"details,omitempty"`
 	// Advice is Next in structured form. It is absent if Next has no command and no flag.
 	Advice hint.Message `json:"advice,omitempty"`
+	// Lead are words that a screen has put at the beginning of What. Brief keeps them.
+	Lead string `json:"-"`
 }
 
 // NextStep returns Next as a value.
@@ -131,6 +133,13 @@ func (j Record) NextStep() hint.Message {
 		return j.Advice
 	}
 	return hint.Words(j.Next)
+}
+
+// Decode returns the facts of a record, such as Decode[*WALDamage](j). ok is false if the record is
+// another problem, or its facts do not decode.
+func Decode[P Problem](j Record) (p P, ok bool) {
+	ok = j.Name == p.Name() && json.Unmarshal(j.Details, &p) == nil && string(j.Details) != "null"
+	return p, ok
 }
 
 // ID identifies a problem by its name and its facts. Its words may differ between the reports of
@@ -155,8 +164,9 @@ func Describe(ps []Problem) []Record {
 			panic(err) // every field is plain data
 		}
 		next := Advice(p)
-		out = append(out, Record{p.Name(), p.Severity(), p.Where(), What(p), next.String(),
-			forceable(p), details, next.IfTyped()})
+		out = append(out, Record{Name: p.Name(), Severity: p.Severity(), Where: p.Where(),
+			What: What(p), Next: next.String(), Forceable: forceable(p), Details: details,
+			Advice: next.IfTyped()})
 	}
 	return out
 }

@@ -38,10 +38,7 @@ var templates = sync.OnceValue(func() *template.Template {
 			return regionList(ids[:n], len(ids)-n)
 		},
 		"quoted": hint.Quote, "bytes": humanize.Bytes,
-		"file": func(path string) hint.Arg {
-			return hint.Arg{Text: path,
-				Kind: hint.File}
-		},
+		"file":    func(path string) hint.Arg { return hint.Arg{Text: path, Kind: hint.File} },
 		"dir":     func(dir string) dataDirs { return dataDirs{dir} },
 		"dirs":    func(dirs []string) dataDirs { return dirs },
 		"value":   sharedStepWriter.addFact,
@@ -86,7 +83,7 @@ func pipeToValue(list *parse.ListNode) {
 // dataDirs marks strings in a template as data directories, so that they become hint.Dir.
 type dataDirs []string
 
-// stepWriter builds an hint.Message while the template of a next step runs. The literal text of
+// stepWriter builds a hint.Message while the template of a next step runs. The literal text of
 // the template arrives through Write, and each fact through addFact.
 type stepWriter struct {
 	sync.Mutex
@@ -168,7 +165,7 @@ func Advice(p Problem) hint.Message {
 	if err := templates().ExecuteTemplate(&sharedStepWriter, p.Name()+nextSuffix, p); err != nil {
 		return hint.Words(err.Error()) // the tests fill in every entry
 	}
-	return sharedStepWriter.b.Text()
+	return sharedStepWriter.b.Message()
 }
 
 // Next is Advice as a sentence.

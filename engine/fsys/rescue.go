@@ -99,7 +99,7 @@ func (f rescueFS) recordMetadataError(op, name string, err error) error {
 		return err
 	}
 	f.r.add(Hole{Path: name})
-	return &errs.Error{Class: errs.ErrCorrupt, Op: op, Path: name, Err: err,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: op, Path: name, Err: err, DiskFails: true,
 		Advice: errs.FailingDisk}
 }
 
@@ -200,7 +200,8 @@ func DiskFails(fs vfs.FS) error {
 	}
 	if holes := r.Holes(); len(holes) > 0 {
 		return &errs.Error{Class: errs.ErrIO, Op: "write", Reason: "the disk cannot read " +
-			holes[0].String() + ", so nothing is written onto it", Advice: errs.FailingDisk}
+			holes[0].String() + ", so nothing is written onto it",
+			DiskFails: true, Advice: errs.FailingDisk}
 	}
 	return TransientError(fs)
 }

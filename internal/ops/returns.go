@@ -207,11 +207,9 @@ func (c *Cluster) stepsToSaveRows() []restart.Step {
 	now := c.env.Now().UTC()
 	stamp := now.Format("20060102T150405Z")
 	afterAll := now.AddDate(1, 0, 0).Format(time.RFC3339) // the stores may still take commits
-	save := hint.Say("`diff --json --from %s --to %s %D`", max(c.facts.Last.KeptUntil, 1),
-		afterAll, c.returns.Stores.Dirs())
 	// The shell appends, so that a second paste cannot empty the file.
-	redirect := hint.Arg{Text: ">>returned-rows-" + stamp + ".json"}
-	save[0].Command = append(save[0].Command, redirect)
+	save := hint.Say("`diff --json --from %s --to %s %D >>returned-rows-"+stamp+".json`",
+		max(c.facts.Last.KeptUntil, 1), afterAll, c.returns.Stores.Dirs())
 	return []restart.Step{
 		{What: "Save the rows that have changed on these stores, so that you can re-enter them",
 			Run: save,

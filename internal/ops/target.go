@@ -193,7 +193,7 @@ func (c *Cluster) scope() deploy.Scope {
 
 // Command returns a command for the deployment, without other arguments.
 func (c *Cluster) Command(name string) hint.Message {
-	return hint.Message{{Command: append([]hint.Arg{{Text: name}}, c.Flag.Args()...)}}
+	return hint.Say("`"+name+" %s`", hint.FlagArgs(c.Flag))
 }
 
 // Names returns a value of --without for some nodes: the host, if all of its nodes are among them.

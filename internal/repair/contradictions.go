@@ -40,9 +40,12 @@ func (d *driver) examineResult(ctx context.Context) (err error) {
 	if failure == "" {
 		return err
 	}
-	return &errs.Error{Class: errs.ErrFenced, Op: "verify", Advice: d.undoCommand(), Err: err,
+	return &errs.Error{Class: errRejected, Op: "verify", Advice: d.undoCommand(), Err: err,
 		Reason: failure + "; the stores are still fenced"}
 }
+
+// errRejected is the ErrFenced of a result that has failed its examination. Only undo helps.
+var errRejected = fmt.Errorf("%w", errs.ErrFenced)
 
 // findContradictions examines the repaired stores, and returns one sentence for each contradiction.
 // Unreadable data counts as one.

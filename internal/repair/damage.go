@@ -162,11 +162,7 @@ func (d *driver) recoverCommand() hint.Message {
 	if o.DryRun {
 		flags = append(flags, hint.Flag{Name: "dry-run"})
 	}
-	command := hint.Say("`recover %D`", d.dirs())
-	for _, f := range slices.Backward(flags) {
-		command[0].Command = slices.Insert(command[0].Command, 1, f.Args()...)
-	}
-	return command
+	return hint.Say("`recover %s %D`", hint.FlagArgs(flags...), d.dirs())
 }
 
 // damagedStore returns the store at which the first attempt has met damage.

@@ -42,17 +42,16 @@ func (d *driver) explainFailure(err error) error {
 	if !d.hasBegun() || errors.Is(err, errs.ErrPlanMismatch) {
 		return err
 	}
-	undo := d.undoCommand()
-	// A single store has explained its own state, and some errors have the undo command already.
-	// But an unreachable host cannot give advice.
-	advisesUndo := errors.Is(err, errs.ErrPartial) && errs.Next(err) == undo.String()
-	explained := len(d.members) == 1 || advisesUndo
+	// A single store has explained its own state, and so has the examination of the result. But an
+	// unreachable host cannot give advice.
+	explained := len(d.members) == 1 || errors.Is(err, errRejected)
 	if explained && !transport.Unreachable(err) {
 		return err
 	}
 	return &errs.Error{Class: errs.ErrFenced, Op: d.options.Command,
 		Reason: "the stores that are done are still fenced", Err: err,
-		Advice: hint.Say("remove the cause and run the same command again, or: %s", undo)}
+		Advice: hint.Say("remove the cause and run the same command again, or: %s",
+			d.undoCommand())}
 }
 
 // hasBegun tells whether this run, or the one that it continues, has begun to change a store.

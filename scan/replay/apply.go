@@ -47,10 +47,9 @@ type Stop struct {
 	Reason string `json:"reason"`
 	// Lost is the file that the entry ingests, if it is missing or damaged: TiKV stops there, too.
 	Lost *raftstate.SST `json:"-"`
+	// OutsideRegion: the entry writes a key outside the range of the replica.
+	OutsideRegion bool `json:"-"`
 }
-
-// OutsideRegion tells whether the entry writes a key outside the range of the replica.
-func (s *Stop) OutsideRegion() bool { return s.Reason == raftstate.KeyOutsideRegion.String() }
 
 // record is one change that a write command makes to the database.
 type record struct {
@@ -58,6 +57,7 @@ type record struct {
 	kind ikey.Kind
 	// user is the database key. valueOrEnd is the value of a put, or the end of a deleted range.
 	user, valueOrEnd []byte
+	isOutside        bool // of the region
 }
 
 // errStop ends the iteration over a log. Applied.Stopped has the reason.
@@ -93,13 +93,15 @@ type applier struct {
 	// result is updated with each entry.
 	result Applied
 	term   uint64 // of the last applied entry
-	// lost is set by write if a file to ingest is missing or damaged. It becomes Stop.Lost.
-	lost *raftstate.SST
+	// refusal has the facts of the Stop, if write has returned a reason.
+	refusal Stop
 }
 
 // stop records why the next entry cannot be applied, and returns errStop.
 func (w *applier) stop(reason string) error {
-	w.result.Stopped = &Stop{Index: w.result.To + 1, Reason: reason, Lost: w.lost}
+	stop := w.refusal
+	stop.Index, stop.Reason = w.result.To+1, reason
+	w.result.Stopped = &stop
 	return errStop
 }
 
@@ -197,7 +199,7 @@ func (w *applier) write(requests []raftstate.Request) (reason string, err error)
 		}
 		reason, err := out.addRequest(w.store, w.region, q, w.log.findImportFile)
 		if err != nil || reason != "" {
-			w.lost = out.lost
+			w.refusal = out.refusal
 			return reason, err
 		}
 	}
@@ -224,8 +226,8 @@ type writes struct {
 	// addRequest collects the SSTs to ingest in files, and all other changes in records.
 	files   []*rocks.External
 	records []record
-	// lost is set by addRequest if a file to ingest is missing or damaged.
-	lost *raftstate.SST
+	// refusal has the facts of the Stop, if addRequest has returned a reason.
+	refusal Stop
 }
 
 // addRequest adds the changes of a request. If the request cannot be applied, it returns the
@@ -236,7 +238,7 @@ func (w *writes) addRequest(s *scan.Store, r scan.Region, q raftstate.Request,
 	if q.Op == raftstate.OpIngest {
 		x, reason, lost, err := openImportSST(s, q.SST, find)
 		if lost {
-			w.lost = q.SST
+			w.refusal.Lost = q.SST
 		}
 		if x != nil && !x.Within(lower, upper) {
 			reason = beyondRegion
@@ -245,7 +247,7 @@ func (w *writes) addRequest(s *scan.Store, r scan.Region, q raftstate.Request,
 		return reason, err
 	}
 	rec, reason := recordOf(q, lower, upper)
-	w.records = append(w.records, rec)
+	w.records, w.refusal.OutsideRegion = append(w.records, rec), rec.isOutside
 	return reason, nil
 }
 
@@ -328,6 +330,7 @@ func recordOf(q raftstate.Request, lower, upper []byte) (record, string) {
 	}
 	if bytes.Compare(user, lower) < 0 || bytes.Compare(user, upper) >= 0 {
 		// TiKV refuses the command. But no leader proposes it, so the region record may be wrong.
+		rec.isOutside = true
 		return rec, raftstate.KeyOutsideRegion.String()
 	}
 	return rec, ""

@@ -96,14 +96,7 @@ func (p *Page) Offer(next hint.Message) {
 	if p == nil {
 		return
 	}
-	p.Choices = []hint.Message{nil}
-	for _, part := range next {
-		if last := len(p.Choices) - 1; part.Words == hint.Or {
-			p.Choices = append(p.Choices, nil)
-		} else {
-			p.Choices[last] = append(p.Choices[last], part)
-		}
-	}
+	p.Choices = next.Alternatives()
 }
 
 // Problems adds problems. The same problem counts once.
@@ -173,11 +166,10 @@ func (p *Page) Write(fs fsys.FS, file string, failed error) error {
 	return fsys.ReplacePrivate(fs, file, fsys.OutputSuffix, out.Bytes())
 }
 
-// command returns the command line, without the given arguments.
-func (p *Page) command(without ...string) hint.Message {
-	return term.Line(slices.DeleteFunc(slices.Clone(p.Args), func(a string) bool {
-		return slices.Contains(without, a)
-	}))
+// argsWithout returns the arguments of the run, without some of them.
+func (p *Page) argsWithout(omitted ...string) []string {
+	return slices.DeleteFunc(slices.Clone(p.Args),
+		func(arg string) bool { return slices.Contains(omitted, arg) })
 }
 
 // completeCommands makes the commands of a next step ready to copy. It replaces the placeholder DIR
@@ -193,12 +185,10 @@ func (p *Page) completeCommands(next hint.Message, dir string) hint.Message {
 		// stores, a ready tombstone command for each would invite deleting all its replicas.
 		next = next.In(dir, "mvcc", "raft-log", "region")
 	}
-	next = slices.Clone(next)
-	for i, part := range next {
-		if slices.Contains(hint.FlagNames(part.Flags), "force") {
-			again := p.command("--yes", "-y")[0].Command
-			next[i] = hint.Part{Command: append(again, part.Flags...)}
+	return next.CompleteFlags(func(flags []hint.Arg) hint.Message {
+		if !slices.Contains(hint.FlagNames(flags), "force") {
+			return nil
 		}
-	}
-	return next
+		return term.Line(p.argsWithout("--yes", "-y"), flags...)
+	})
 }

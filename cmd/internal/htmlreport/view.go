@@ -89,8 +89,9 @@ func (p *Page) buildView(failed error) (*view, error) {
 		}
 	}
 	v := &view{Page: p, CSS: template.CSS(pageCSS), JS: template.JS(pageJS),
-		Title: "tikv-repair " + p.Command, Line: p.command().String(), Output: p.Output.String(),
-		Map: p.buildMap()}
+		Title: "tikv-repair " + p.Command, Line: term.Line(p.Args).String(),
+		Output: p.Output.String(),
+		Map:    p.buildMap()}
 	var err error
 	if v.Data, err = v.Map.pack(); err != nil {
 		return nil, err
@@ -329,7 +330,8 @@ func (v *view) setVerdict(p *Page, failed error) {
 		return
 	}
 	if dry {
-		v.Next = hint.Say("To apply it: %s", p.command("--dry-run", "-n", "--yes", "-y"))
+		v.Next = hint.Say("To apply it: %s",
+			term.Line(p.argsWithout("--dry-run", "-n", "--yes", "-y")))
 	} else if p.Next != nil {
 		v.Next = p.Next
 	} else if p.Command == "recover" || p.Command == "reset" {

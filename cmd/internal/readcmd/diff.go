@@ -88,7 +88,7 @@ func (a *App) diffCmd() *cobra.Command {
 			}
 			return err
 		})
-		if o.sql && errors.Is(err, errs.ErrCorrupt) && errs.Next(err) == "" {
+		if o.sql && errors.Is(err, errs.ErrCorrupt) && errs.Advice(err) == nil {
 			return &errs.Error{Class: errs.ErrCorrupt, Op: "make the statements", Err: err,
 				Advice: hint.Words("leave out the damaged directory; without --format sql, " +
 					"diff reads past damage")}

@@ -109,8 +109,7 @@ func addWrites(d *term.Doc, h HistoryOutput, tables []*export.Table, flags *pfla
 			back = ""
 		}
 		Steps(d.Section("Next"), hint.Say("see what the largest transaction changed%s: %s", back,
-			withFlags(hint.Say("`diff --transaction %s %D`", sorted[0].Commit, dirs),
-				typedFlags(flags))))
+			hint.Say("`diff --transaction %s %D`", sorted[0].Commit, dirs).With(typedFlags(flags))))
 	}
 }
 
@@ -258,11 +257,6 @@ func describeKey(key string, tables ...*export.Table) string {
 	return k.String()
 }
 
-// withFlags puts flags after the name of a command. The text has that command only.
-func withFlags(command hint.Message, flags []hint.Arg) hint.Message {
-	return hint.Message{{Command: slices.Insert(command[0].Command, 1, flags...)}}
-}
-
 // HistoryOutput is the result of history, and its form in JSON.
 type HistoryOutput struct {
 	*cluster.History
@@ -279,9 +273,8 @@ type HistoryOutput struct {
 func (h HistoryOutput) CompleteDumps(spell hint.Speller, flags *pflag.FlagSet, dirs []string) {
 	for i, c := range h.DDL {
 		if c.Dump != nil {
-			c.Dump[0].Command = append(c.Dump[0].Command,
-				hint.Say("`dump %D`", dirs)[0].Command[1:]...)
-			h.DDL[i].Dump = withFlags(c.Dump, typedFlags(flags, "schema", "table-id"))
+			typed := typedFlags(flags, "schema", "table-id")
+			h.DDL[i].Dump = c.Dump.InCluster(dirs, nil).With(typed)
 			h.DDL[i].Command = spell(h.DDL[i].Dump).String()
 		}
 	}

@@ -149,8 +149,8 @@ func representative(sameName []problem.Record) problem.Record {
 	if missing := MissingStores(sameName); len(missing) > 1 {
 		next := hint.Say("add their data directories; if they are permanently lost: "+
 			"`--failed-stores %s`", idList(missing))
-		// The original advice has this flag if PD was not asked which stores are TiFlash.
-		if p.NextStep().HasFlag("tiflash-stores") {
+		// Without an address, PD was not asked, and so has not said which stores are TiFlash.
+		if facts, ok := problem.Decode[*problem.MissingReport](p); ok && facts.Address == "" {
 			next = hint.Say("%s; if some are TiFlash: `--pd PD-DIR` or `--tiflash-stores IDS`",
 				next)
 		}
@@ -172,7 +172,8 @@ func representative(sameName []problem.Record) problem.Record {
 		p.What = "no surviving store has a replica of " + count + " key ranges, and new regions " +
 			`replace them. "Data loss" has their tables`
 	case differs || len(others) == 0:
-		p.What = "1 of " + count + ": " + p.What
+		p.Lead = "1 of " + count + ": "
+		p.What = p.Lead + p.What
 		return p
 	}
 	if len(others) > 0 {

@@ -27,19 +27,14 @@ func AddAction(d *term.Doc, next recommend.NextAction) {
 // Steps prints a next step, each of its alternatives on a line. A command that ends an alternative
 // gets a line of its own, so that it can be copied.
 func Steps(d *term.Doc, next hint.Message) {
-	for len(next) > 0 {
-		n := slices.IndexFunc(next, func(p hint.Part) bool { return p.Words == hint.Or })
-		if n < 0 {
-			n = len(next)
-		}
-		switch step := next[:n]; {
-		case n > 1 && step[n-1].Command != nil && strings.HasSuffix(step[n-2].Words, ": "):
-			d.Line("%s", step[:n-1])
-			d.Command("%s", step[n-1:])
-		case n > 0:
+	for _, step := range next.Alternatives() {
+		last := len(step) - 1
+		if last > 0 && step[last].Command != nil && strings.HasSuffix(step[last-1].Words, ": ") {
+			d.Line("%s", step[:last])
+			d.Command("%s", step[last:])
+		} else {
 			d.Line("%s", step)
 		}
-		next = next[min(n+1, len(next)):]
 	}
 }
 

@@ -106,7 +106,7 @@ type App struct {
 	// Instead has substitutes for commands that lack some flags. For example, "reset" maps to
 	// `recover --to-ts T DIR…`. If advice needs a flag that only recover has, App.Fit suggests that
 	// line, with the flag before its last word.
-	Instead map[string]hint.Message
+	Instead map[string]hint.Command
 	// Judge is an optional hook that may replace the final error of a run. Package readcmd uses it
 	// to blame a failing disk.
 	Judge func(error) error

@@ -31,7 +31,7 @@ type Hosts struct {
 	// Close is called after the last session of the run has ended.
 	Close func()
 	// Shorten removes arguments from a suggested command if --tiup or --kube makes them redundant.
-	Shorten func([]hint.Arg) []hint.Arg
+	Shorten func(hint.Command) hint.Command
 
 	globalFlags      *pflag.FlagSet // among them --rsh and --remote-path
 	commandLineFlags []typedFlag    // in the order in which the operator has typed them

@@ -13,9 +13,9 @@ import (
 
 const secretFlag = "--" + hint.SecretFlag
 
-// Line returns the command line with these arguments. It hides the value of secretFlag, the command
-// that prints the master key.
-func Line(args []string) hint.Message {
+// Line returns the command line with these arguments, and then more flags. It hides the value of
+// secretFlag, the command that prints the master key.
+func Line(args []string, flags ...hint.Arg) hint.Message {
 	words := []hint.Arg{}
 	for i, a := range args {
 		if i > 0 && args[i-1] == secretFlag {
@@ -25,7 +25,7 @@ func Line(args []string) hint.Message {
 		}
 		words = append(words, hint.Arg{Text: a, Kind: hint.Value})
 	}
-	return hint.Message{{Command: words}}
+	return hint.Message{{Command: append(words, flags...)}}
 }
 
 // Consistent is the value of a timestamp flag that lets the tool find the time.

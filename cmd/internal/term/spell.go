@@ -42,8 +42,7 @@ func (h *Hosts) carriedFlags() (args []hint.Arg) {
 	}
 	for _, name := range hostFlags {
 		if f := h.globalFlags.Lookup(name); f != nil && f.Changed {
-			args = append(args, hint.Arg{Text: "--" + name},
-				hint.Arg{Text: f.Value.String(), Kind: hint.Value})
+			args = append(args, hint.Args("--"+name+" %s", f.Value.String())...)
 		}
 	}
 	return args
@@ -65,7 +64,7 @@ func (a *App) TypedFor(command string) (args []hint.Arg) {
 	for _, f := range a.Typed() {
 		if other.Flag(f.Name) != nil && !slices.Contains(ownFlags, f.Name) &&
 			!slices.Contains(hostFlags, f.Name) {
-			args = append(args, f.Args()...)
+			args = append(args, hint.FlagArgs(f)...)
 		}
 	}
 	return args
@@ -109,33 +108,20 @@ func (a *App) absoluteValue(f typedFlag) string {
 	return path
 }
 
-// Spell returns a text whose commands work on the control host: with HOST:DIR and the hostFlags.
+// Spell returns a message whose commands work on the control host: with HOST:DIR and the hostFlags.
 // For example, in a run with --rsh myssh, "undo /data" for a store on host1 becomes "undo --rsh
 // myssh host1:/data".
 func (a *App) Spell(t hint.Message) hint.Message {
-	t = t.MapDirs(a.Locate)
 	carried := a.Hosts.carriedFlags()
-	if len(carried) == 0 {
-		return t
-	}
-	t = slices.Clone(t)
-	for i, p := range t {
-		// Skip a command that reaches no host, or that has the flags already.
-		if !slices.ContainsFunc(p.Command, mayBeRemote) || slices.Contains(p.Command, carried[0]) {
-			continue
+	isRemote := func(dir string) bool { return transport.Parse(dir).Remote() }
+	return t.MapDirs(a.Locate).MapCommands(func(c hint.Command) hint.Command {
+		reachesHost := c.HasPlaceholder() || slices.ContainsFunc(c.Dirs(), isRemote)
+		if len(carried) == 0 || !reachesHost || slices.Contains(c, carried[0]) {
+			return c
 		}
-		t[i].Command = slices.Insert(slices.Clone(p.Command), 1, carried...)
-		if a.Hosts.Shorten != nil { // it drops the arguments that the hostFlags imply
-			t[i].Command = a.Hosts.Shorten(t[i].Command)
+		if a.Hosts.Shorten == nil {
+			return c.With(carried)
 		}
-	}
-	return t
-}
-
-// mayBeRemote tells whether a word is HOST:DIR, or a placeholder such as DIR….
-func mayBeRemote(a hint.Arg) bool {
-	if a.Kind == hint.Dir {
-		return transport.Parse(a.Text).Remote()
-	}
-	return a.Kind == hint.Literal && strings.Contains(a.Text, "DIR")
+		return a.Hosts.Shorten(c.With(carried)) // it drops the arguments that the hostFlags imply
+	})
 }

@@ -60,9 +60,9 @@ func flagError(cmd *cobra.Command, err error) error {
 // Fit adapts a next step to the running command. Shared code can suggest a bare flag, which means
 // "run the same command with this flag". But the running command may not have that flag.
 //
-// a.Instead may name an equivalent command with more flags. For reset, that is `recover --to-ts T
-// DIR…`. If the equivalent has the flag, Fit suggests it with the flag added. Otherwise Fit removes
-// the suggestion from t.
+// a.Instead may name an equivalent command with more flags. For reset, that is `recover --to-ts T`.
+// If the equivalent has the flag, Fit suggests it for all stores, with the flag added. Otherwise
+// Fit removes the suggestion from t.
 func (a *App) Fit(t hint.Message) hint.Message {
 	if a.cmd == nil {
 		return t
@@ -73,17 +73,13 @@ func (a *App) Fit(t hint.Message) hint.Message {
 		})
 	}
 	if instead := a.Instead[a.cmd.Name()]; instead != nil {
-		// The alternative is one command line. Its first word is the name of the command.
-		command := instead[0].Command
-		other, _, _ := a.Root.Find([]string{command[0].Text})
-		t = slices.Clone(t)
-		for i, p := range t {
-			if !hasAll(a.cmd, p.Flags) && hasAll(other, p.Flags) {
-				// The flags stand before the last argument, which is DIR….
-				t[i] = hint.Part{Command: slices.Insert(slices.Clone(command), len(command)-1,
-					p.Flags...)}
+		other, _, _ := a.Root.Find([]string{instead.Name()})
+		t = t.CompleteFlags(func(flags []hint.Arg) hint.Message {
+			if hasAll(a.cmd, flags) || !hasAll(other, flags) {
+				return nil
 			}
-		}
+			return hint.Say("`%s %s DIR…`", instead, flags)
+		})
 	}
 	// Drop the suggestions that still need a flag which the running command lacks.
 	return t.For(func(name string) bool { return a.cmd.Flag(name) != nil })

@@ -385,7 +385,7 @@ func (l *Local) catchUp(g Goal, out *CaughtUp) (children []raftstate.Region, err
 	}
 	// The replica has not reached the goal. Say why.
 	out.Short = whyShort(done.To, problems)
-	out.OutsideRange = done.Stopped != nil && done.Stopped.OutsideRegion()
+	out.OutsideRange = done.Stopped != nil && done.Stopped.OutsideRegion
 	// stop.Lost is a file to ingest that is missing or damaged. Name it only if the entry is beyond
 	// the replica's own log.
 	if stop := done.Stopped; stop != nil && stop.Lost != nil && stop.Index > raft.LastIndex {

@@ -67,12 +67,12 @@ func (c *Cluster) DDL(ctx context.Context, since mvcc.TS, tables []*Table) ([]DD
 		}
 		var isEmpty bool
 		if a.ChangesValues || endsDatabase[s.at] {
-			d.Dump = hint.Say("`dump --at %s --table %s --format sql -o before-%s`", s.at-1,
-				selection, s.at)
+			d.Dump = hint.Say("`dump --at %s --table %s --format sql -o before-%s DIR…`",
+				s.at-1, selection, s.at)
 		} else if isEmpty, err = c.areEmpty(ctx, a.DroppedIDs); !isEmpty {
 			// Open transactions can still write to a dropped table, so s.at-1 is too early.
 			d.Dump = hint.Say("`dump --at %s --include-dropped --table %d --format sql "+
-				"-o dropped-%d`", c.T, a.DroppedIDs[0], a.DroppedIDs[0])
+				"-o dropped-%d DIR…`", c.T, a.DroppedIDs[0], a.DroppedIDs[0])
 		}
 		out = append(out, d)
 	}

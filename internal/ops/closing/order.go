@@ -107,12 +107,7 @@ func Guard(steps []restart.Step, status hint.Message, spell hint.Speller) (all [
 // omitWithout returns a speller that leaves out --without, which fails for a forgotten node.
 func omitWithout(spell hint.Speller) hint.Speller {
 	return func(t hint.Message) hint.Message {
-		t = slices.Clone(spell(t))
-		for i, part := range t {
-			if at := slices.Index(part.Command, hint.Arg{Text: "--without"}); at >= 0 {
-				t[i].Command = slices.Concat(part.Command[:at], part.Command[at+2:])
-			}
-		}
-		return t
+		return spell(t).MapCommands(
+			func(c hint.Command) hint.Command { return c.Without("without") })
 	}
 }

@@ -35,7 +35,7 @@ const (
 // decides by Kind and by the other typed fields.
 type NextAction struct {
 	Kind Kind
-	// Conditions are what the operator must know or verify first, divided by hint.Or.
+	// Conditions are what the operator must know or verify first.
 	Conditions hint.Message
 	// Reason says what to do, and why. It is the caption of Command, or of Steps.
 	Reason hint.Message
@@ -43,7 +43,7 @@ type NextAction struct {
 	Command hint.Message
 	// Steps have commands of other programs.
 	Steps []restart.Step
-	// Alternatives are the other ways, and what comes later, divided by hint.Or.
+	// Alternatives are the other ways, and what comes later.
 	Alternatives hint.Message
 	// Details are for --verbose: the other ways in full.
 	Details hint.Message
@@ -69,13 +69,13 @@ func do(kind Kind, reason string, command hint.Message) NextAction {
 
 // given returns the action with more conditions before its own. It skips those that are nil.
 func (a NextAction) given(conditions ...hint.Message) NextAction {
-	a.Conditions = joinAdvice(joinAdvice(conditions...), a.Conditions)
+	a.Conditions = hint.Join(hint.Join(conditions...), a.Conditions)
 	return a
 }
 
 // or returns the action with more alternatives. It skips those that are nil.
 func (a NextAction) or(alternatives ...hint.Message) NextAction {
-	a.Alternatives = joinAdvice(a.Alternatives, joinAdvice(alternatives...))
+	a.Alternatives = hint.Join(a.Alternatives, hint.Join(alternatives...))
 	return a
 }
 
@@ -106,18 +106,18 @@ func (a NextAction) LeadsToService() bool {
 // Instruction returns the conditions, the reason and the command as one text.
 func (a NextAction) Instruction() hint.Message {
 	if a.Command == nil {
-		return joinAdvice(a.Conditions, a.Reason)
+		return hint.Join(a.Conditions, a.Reason)
 	}
-	return joinAdvice(a.Conditions, hint.Say("%s: %s", a.Reason, a.Command))
+	return hint.Join(a.Conditions, hint.Say("%s: %s", a.Reason, a.Command))
 }
 
 // Text returns all of the action but its Steps, and Details, for an error.
-func (a NextAction) Text() hint.Message { return joinAdvice(a.Instruction(), a.Alternatives) }
+func (a NextAction) Text() hint.Message { return hint.Join(a.Instruction(), a.Alternatives) }
 
 // InFull is Text with the Details, for a page.
-func (a NextAction) InFull() hint.Message { return joinAdvice(a.Details, a.Instruction()) }
+func (a NextAction) InFull() hint.Message { return hint.Join(a.Details, a.Instruction()) }
 
 // CommandFirst is Text for programs, which take the command from the beginning.
 func (a NextAction) CommandFirst() hint.Message {
-	return joinAdvice(a.Command, a.Conditions, a.Reason, a.Alternatives)
+	return hint.Join(a.Command, a.Conditions, a.Reason, a.Alternatives)
 }

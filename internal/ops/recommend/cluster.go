@@ -2,7 +2,6 @@ package recommend
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
@@ -10,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/describe"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
@@ -137,9 +137,8 @@ func (c *recommender) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUn
 	if !changesStores && !rewinds {
 		return nil
 	}
-	wasCleanCommand := strings.HasPrefix(c.LastRepair.RepairID, "clean")
 	unfit := &problem.StoresUnfit{Regions: len(p.Regions), Dirs: c.usableDirs(),
-		Repaired: c.LastRepair.Phase == undo.Done && !wasCleanCommand}
+		Repaired: c.LastRepair.Phase == undo.Done && c.LastRepair.Command != clean.Command}
 	if rewinds {
 		unfit.Since, unfit.Partial = p.Consistency.Time, c.countPartialTxns()
 		unfit.Kept = c.LastRepair.HasClusterRepair

@@ -13,11 +13,7 @@ import (
 
 // command returns a command line with those flags of check that the command has, too.
 func (c *recommender) command(name string, flags []hint.Arg, dirs []string) hint.Message {
-	args := slices.Concat(literal(name), flags, c.FlagsSharedWith(name))
-	for _, dir := range dirs {
-		args = append(args, hint.Arg{Text: dir, Kind: hint.Dir})
-	}
-	return hint.Message{{Command: args}}
+	return hint.Say("`"+name+" %s %s %D`", flags, c.FlagsSharedWith(name), dirs)
 }
 
 // fillInDirs replaces placeholders such as DIR in next, the advice of a problem. dir is the
@@ -32,31 +28,12 @@ func (c *recommender) fillInDirs(next hint.Message, dir string) hint.Message {
 	return next
 }
 
-// joinAdvice joins texts, so that each gets a line. It skips those that are nil.
-func joinAdvice(texts ...hint.Message) (all hint.Message) {
-	for _, t := range texts {
-		if len(all) > 0 && len(t) > 0 {
-			all = append(all, hint.Part{Words: hint.Or})
-		}
-		all = append(all, t...)
-	}
-	return all
-}
-
-// literal returns fixed words of a command line as its arguments.
-func literal(words ...string) (args []hint.Arg) {
-	for _, word := range words {
-		args = append(args, hint.Arg{Text: word})
-	}
-	return args
-}
-
 // listFlagArgs returns a flag with a list of values; nil if there are none.
 func listFlagArgs(flag string, values []string) []hint.Arg {
 	if len(values) == 0 {
 		return nil
 	}
-	return []hint.Arg{{Text: flag}, {Text: strings.Join(values, ","), Kind: hint.Value}}
+	return hint.Args(flag+" %s", strings.Join(values, ","))
 }
 
 // FormatIDs returns the ids sorted, each once.

@@ -58,7 +58,7 @@ func (c *recommender) hasOnlyPDOfOtherCluster(errors []problem.Problem) bool {
 
 // pdStepsWithoutPD returns the command that prints the steps for a lost PD.
 func (c *recommender) pdStepsWithoutPD() hint.Message {
-	flags := literal("--pd-steps")
+	flags := hint.Args("--pd-steps")
 	if c.hasDeployment() {
 		flags = append(flags, c.withoutFlag([]string{string(deploy.PD)})...)
 	}
@@ -72,7 +72,7 @@ func runsWithDamagedFiles(s *check.CheckResult) bool {
 // explainFailedRecover is for a dry run that has failed at damaged or missing files.
 func (c *recommender) explainFailedRecover() hint.Message {
 	if c.lacksClusterID() {
-		return joinAdvice(c.adviseBringingServersBack(), adviseIDs)
+		return hint.Join(c.adviseBringingServersBack(), adviseIDs)
 	}
 	return hint.Words("recover cannot repair this: " + errs.Reason(c.recovery.Err))
 }
@@ -97,12 +97,11 @@ func (c *recommender) nextOfSingleStore(errors []problem.Problem) NextAction {
 // operator to each error.
 func (c *recommender) nextFromAdviceOf(errors []problem.Problem) NextAction {
 	first := problem.Advice(errors[0])
-	// problem.Next is problem.Advice as a string.
-	hasOtherAdvice := func(p problem.Problem) bool { return problem.Next(p) != first.String() }
+	hasOtherAdvice := func(p problem.Problem) bool { return !problem.Advice(p).Equal(first) }
 	if slices.ContainsFunc(errors, hasOtherAdvice) {
 		return do(Other, "follow the next step of each error", nil)
 	}
-	return NextAction{Reason: joinAdvice(c.fillInDirs(first, c.dirWithAll(errors))),
+	return NextAction{Reason: hint.Join(c.fillInDirs(first, c.dirWithAll(errors))),
 		covers: isError}
 }
 
@@ -142,7 +141,7 @@ func (c *recommender) explainErrorsThatAllowStart() (hint.Message, []problem.Pro
 	explain := func(isOfKind func(problem.Problem) bool, words string) {
 		if slices.ContainsFunc(errors, isOfKind) {
 			errors = slices.DeleteFunc(errors, isOfKind)
-			why = joinAdvice(why, hint.Words(words))
+			why = hint.Join(why, hint.Words(words))
 		}
 	}
 	explain(hasType[*problem.TimestampOrder],
@@ -169,7 +168,7 @@ func (c *recommender) nextForRunningStore(damaged *check.CheckResult) NextAction
 	if len(down) > 0 {
 		return do(Other, "do not stop "+damaged.Dir+" yet: regions may lose their quorum, because "+
 			"TiKV is not known to run on "+SomeDirs(down)+". Once it runs there, check again",
-			c.command("check", literal("--checksums"), []string{damaged.Dir}))
+			c.command("check", hint.Args("--checksums"), []string{damaged.Dir}))
 	}
 	return do(Other, "handle one store at a time, while all others run: stop its TiKV, and check "+
 		"it for the command that repairs it", c.command("check", nil, []string{damaged.Dir}))

@@ -56,7 +56,7 @@ func (c *recommender) nextWithoutOtherStores() NextAction {
 			name = c.Nodes.IDs[s.Dir]
 		}
 		names = append(names, name)
-		conditions = joinAdvice(conditions, hint.Words(fmt.Sprintf("%s has a store of cluster %d, "+
+		conditions = hint.Join(conditions, hint.Words(fmt.Sprintf("%s has a store of cluster %d, "+
 			"but PD and the other stores have cluster %d", name, s.ClusterID, c.clusterOfPD())))
 	}
 	again := c.command("check", nil, slices.DeleteFunc(slices.Clone(c.GivenDirs),

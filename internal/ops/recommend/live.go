@@ -65,7 +65,7 @@ func (l *Live) adviseOutside() hint.Message {
 	if l == nil || len(l.Outside) == 0 {
 		return nil
 	}
-	return joinAdvice(hint.Words("check has not seen these parts of the cluster, so their "+
+	return hint.Join(hint.Words("check has not seen these parts of the cluster, so their "+
 		"servers may be healthy: "+strings.Join(l.Outside, ", ")),
 		hint.Words("for the command that repairs one store, check its pod"),
 		hint.Words(`to repair the cluster, see "Several TidbClusters" in docs/runbooks/kubernetes.md`))

@@ -45,7 +45,7 @@ func (c *recommender) adviseBeforeGivingUp() hint.Message {
 		advice = c.adviseBringingServersBack()
 	}
 	for _, err := range gone.Causes {
-		advice = joinAdvice(advice, hint.Say("%s. First try: %s", errs.Reason(err),
+		advice = hint.Join(advice, hint.Say("%s. First try: %s", errs.Reason(err),
 			errs.Advice(err)))
 	}
 	return advice
@@ -61,7 +61,7 @@ func (c *recommender) describeMissing() hint.Message {
 		return nil
 	}
 	names = humanize.First(names, shownServers)
-	return joinAdvice(c.describeUnusable(), hint.Words("missing: "+strings.Join(names, ", ")))
+	return hint.Join(c.describeUnusable(), hint.Words("missing: "+strings.Join(names, ", ")))
 }
 
 // missingServerNames lists the missing stores, and then the other gone nodes, such as members of
@@ -93,7 +93,7 @@ func (c *recommender) missingServerNames() (names []string) {
 // describeUnusable names the directories that no repair can use; nil if there are none.
 func (c *recommender) describeUnusable() (out hint.Message) {
 	for _, d := range c.unusable[:min(len(c.unusable), shownServers)] {
-		out = joinAdvice(out, hint.Words(d.dir+" "+string(d.why)))
+		out = hint.Join(out, hint.Words(d.dir+" "+string(d.why)))
 	}
 	return out
 }
@@ -109,7 +109,7 @@ func (c *recommender) adviseReplacement() (next hint.Message) {
 	for _, m := range c.missing {
 		// A node that is only silent may still have its data.
 		if m.ID != 0 && (!m.isGoneNode() || isEmptyNode(m)) {
-			next = joinAdvice(next, hint.Say("ONLY if the data of store %d is permanently "+
+			next = hint.Join(next, hint.Say("ONLY if the data of store %d is permanently "+
 				"lost, delete the store in PD, so that a new one can start there: %s",
 				m.ID, c.deletionOf(m)))
 		}

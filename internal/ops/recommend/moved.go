@@ -23,7 +23,7 @@ func (c *recommender) nextIsolation() NextAction {
 		return slices.ContainsFunc(c.unusable, func(u unusableDir) bool { return u.dir == dir })
 	})
 	if len(c.PDDirs) == 0 {
-		return do(Resume, "ONLY if PD is lost", c.command("inspect", literal("--pd-steps"),
+		return do(Resume, "ONLY if PD is lost", c.command("inspect", hint.Args("--pd-steps"),
 			stores)).
 			given(hint.Words("do not start any server yet: check again with the PD directories"))
 	}
@@ -36,8 +36,7 @@ func (c *recommender) nextIsolation() NextAction {
 	if e := check.JoinMembers(c.PD); e != nil {
 		member = e.Newest.Dir
 	}
-	resume := c.command("resume", literal("--pd-url", relocation.URLVariable),
-		slices.Concat(c.PDDirs, stores))
+	resume := c.command("resume", relocation.URLFlag(""), slices.Concat(c.PDDirs, stores))
 	return do(Resume, "do not start any server yet. This isolates the cluster, and tells you when "+
 		"to start each", c.addIsolateFlag(resume)).
 		given(clean, hint.Say("%s: the NEW address of %s", relocation.SetURL, member))

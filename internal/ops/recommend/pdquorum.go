@@ -32,7 +32,7 @@ func (c *recommender) nextRevival() NextAction {
 		goneServers = hint.Words("missing in PD: " + strings.Join(c.pdSummary.Lost, ", "))
 	}
 	if c.Nodes.Cluster.Capabilities().HoldsServers { // otherwise resume prints the lines for that
-		goneServers = joinAdvice(goneServers, c.Nodes.Live.adviseStop())
+		goneServers = hint.Join(goneServers, c.Nodes.Live.adviseStop())
 	}
 	return do(Resume, "ONLY if they are permanently lost, let resume restore PD's quorum",
 		c.resumeCommand()).given(goneServers)
@@ -51,12 +51,12 @@ func (c *recommender) waitsForSilentPD() bool {
 func (c *recommender) nextForSilentPD() NextAction {
 	stop := c.stepThatHalts("PD", c.nodesAt(c.Nodes.PDs...))
 	if c.Nodes.Cluster.Capabilities().StartsServers { // a halted member would start again
-		flags := append(literal("--quick"), c.withoutFlag(c.Nodes.Gone.Without)...)
+		flags := append(hint.Args("--quick"), c.withoutFlag(c.Nodes.Gone.Without)...)
 		stop = restart.Step{What: "Let recover stop the cluster. It asks before any change",
 			Run: c.command("recover", flags, c.StoreDirs)}
 	}
 	return NextAction{Kind: Prepare, Steps: []restart.Step{stop, c.stepThatChecksAgain()},
-		Conditions: joinAdvice(c.describeMissing(),
+		Conditions: hint.Join(c.describeMissing(),
 			hint.Words(c.describeSoundStores()+", but PD does not answer")),
 		Reason: hint.Words("if it has just started, wait a minute, and check again. Otherwise, " +
 			"let check read its files:")}
@@ -81,7 +81,7 @@ func (c *recommender) nextForPDMajority() NextAction {
 		return do(Other, "if they are permanently lost, add the directories of all stores, and "+
 			"check again", nil).given(missing)
 	}
-	steps := c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs()))
+	steps := c.command("inspect", hint.Args("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs()))
 	return do(Other, "ONLY if those members are permanently lost, restore PD's majority with "+
 		"these steps", steps).given(missing, hint.Words(c.describeSoundStores()))
 }
@@ -91,7 +91,7 @@ func (c *recommender) hasSplitPD() bool { return c.pdSummary != nil && c.pdSumma
 
 // nextForSplitPD returns the way to a PD that continues only the history of one member.
 func (c *recommender) nextForSplitPD() NextAction {
-	how, command := "These steps keep", c.command("inspect", literal("--pd-steps"),
+	how, command := "These steps keep", c.command("inspect", hint.Args("--pd-steps"),
 		slices.Concat(c.PDDirs, c.usableDirs()))
 	if c.hasDeployment() {
 		how, command = "resume starts the cluster, and keeps", c.resumeCommand()

@@ -30,7 +30,7 @@ const ifLost = "ONLY if they are permanently lost, "
 // nextRecover returns the recommended recover. Each other choice is a change of its flags.
 func (c *recommender) nextRecover() NextAction {
 	r := c.recovery
-	bringBack := joinAdvice(c.adviseBeforeGivingUp(), c.adviseRaft())
+	bringBack := hint.Join(c.adviseBeforeGivingUp(), c.adviseRaft())
 	next := do(Recover, r.Purpose()+". "+safeguards, c.commandOf(r.Choice))
 	if bringBack != nil {
 		next.Reason = hint.Words(ifLost + r.Purpose())
@@ -48,7 +48,7 @@ func (c *recommender) nextRecover() NextAction {
 	}
 	for _, other := range r.others {
 		next = next.or(hint.Words(other.Offer(c.describeChange(other))))
-		next.Details = joinAdvice(next.Details, other.Detail(c.commandOf(other)))
+		next.Details = hint.Join(next.Details, other.Detail(c.commandOf(other)))
 	}
 	if r.possibleIdentities != nil {
 		next.Reason = c.adviseForEachCandidate()
@@ -91,7 +91,7 @@ func (c *recommender) adviseBeyondRecover() (next hint.Message) {
 		next = hint.Words("if newer TiKV disks exist, check those instead")
 	}
 	if c.hasSetupErrorWithOwnStep() {
-		next = joinAdvice(next, hint.Words("before TiKV starts, follow the next step of each "+
+		next = hint.Join(next, hint.Words("before TiKV starts, follow the next step of each "+
 			"error that has one: recover does not fix these"))
 	}
 	return next
@@ -105,7 +105,7 @@ func (c *recommender) adviseForEachCandidate() hint.Message {
 		r.dirWithoutID, r.Purpose())
 	for _, candidate := range r.possibleIdentities {
 		command := c.recoverCommand(c.missingAssumingIdentity(candidate), r.RecoverFlags)
-		next = joinAdvice(next, hint.Say("if it is %s: %s", candidate, command))
+		next = hint.Join(next, hint.Say("if it is %s: %s", candidate, command))
 	}
 	return next
 }
@@ -115,20 +115,17 @@ func (c *recommender) recoverCommand(missing []MissingStore, t choice.RecoverFla
 	flags := slices.Concat(listFlagArgs("--failed-stores", c.failedStoreNames(missing)),
 		listFlagArgs("--without", c.nodesToLeaveOut(c.Nodes.Gone.Without)))
 	if c.recovery.raftLost {
-		flags = append(flags, literal("--raft-lost")...)
+		flags = append(flags, hint.Args("--raft-lost")...)
 	}
 	if r := c.recovery; r.storeID != 0 {
-		flags = append(flags, literal("--store-id", fmt.Sprint(r.storeID),
-			"--cluster-id", fmt.Sprint(r.clusterID))...)
+		flags = append(flags, hint.Args("--store-id %d --cluster-id %d", r.storeID, r.clusterID)...)
 	}
-	flags = append(flags, literal(t.Flags()...)...)
+	flags = append(flags, t.Flags()...)
 	if c.advisesQuick() {
-		flags = append(flags, literal("--quick")...)
+		flags = append(flags, hint.Args("--quick")...)
 	}
 	if c.pdSummary != nil { // PD can be read, and belongs to this cluster
-		for _, dir := range c.PDDirs {
-			flags = append(flags, hint.Arg{Text: "--pd"}, hint.Arg{Text: dir, Kind: hint.Dir})
-		}
+		flags = append(flags, hint.PDFlags(c.PDDirs)...)
 	}
 	// With a deployment, pass all stores: --without already takes the unusable ones out.
 	if c.hasDeployment() {
@@ -207,10 +204,10 @@ func adviseRefusals(r choice.DryRun) (next hint.Message) {
 			"refuses, and prints the flag that accepts it")
 	}
 	for _, p := range r.Announced {
-		next = joinAdvice(next, hint.Words("the command will refuse: "+p.Name+": "+p.Brief()))
+		next = hint.Join(next, hint.Words("the command will refuse: "+p.Name+": "+p.Brief()))
 		// The refusal prints its commands itself. Here they would look like the one to paste.
 		if choices := p.NextStep().WithoutCommands(); choices != nil {
-			next = joinAdvice(next, hint.Say("then: %s", choices.WithFlagsAsWords()))
+			next = hint.Join(next, hint.Say("then: %s", choices.WithFlagsAsWords()))
 		}
 	}
 	return next
@@ -221,7 +218,7 @@ func adviseRefusals(r choice.DryRun) (next hint.Message) {
 func (c *recommender) announceLivingStores() (next hint.Message) {
 	for _, d := range c.unusable {
 		if c.hasDeployment() && d.why == cannotBeRead {
-			next = joinAdvice(next, hint.Words("if "+d.dir+" still opens, the command will "+
+			next = hint.Join(next, hint.Words("if "+d.dir+" still opens, the command will "+
 				"refuse: "+new(problem.LivingStore).Name()+". Keep a copy of that store"))
 		}
 	}

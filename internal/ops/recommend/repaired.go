@@ -240,13 +240,12 @@ func (r Repair) discardCommand() hint.Message {
 
 // resumeAfter also names PD's directories if resume has to isolate them.
 func resumeAfter(s undo.State) hint.Message {
-	flags, dirs := []hint.Arg{{Text: "--pd-url"}, relocation.URLArg(s.PDURL)}, s.StoreDirs
-	if s.Location.HasMoved() && len(s.PDDirs) == 0 {
-		flags = append(flags, hint.Arg{Text: "PD-DIR…"})
-	} else if s.Location.HasMoved() {
-		dirs = slices.Concat(s.PDDirs, dirs)
+	var members []hint.Arg
+	if s.Location.HasMoved() {
+		members = hint.Args("%D", s.PDDirs)
+		if members == nil {
+			members = hint.Args("PD-DIR…")
+		}
 	}
-	command := hint.Say("`resume %D`", dirs)
-	command[0].Command = slices.Insert(command[0].Command, 1, flags...)
-	return command
+	return hint.Say("`resume %s %s %D`", relocation.URLFlag(s.PDURL), members, s.StoreDirs)
 }

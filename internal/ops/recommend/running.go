@@ -44,7 +44,7 @@ func (c *recommender) nextWhileRunning() NextAction {
 	next := c.nextIfUndamaged(down)
 	if next.Kind == Serving && c.lacksSQL() {
 		return NextAction{Kind: Prepare,
-			Conditions: joinAdvice(c.describeMissing(), c.adviseReplacement()),
+			Conditions: hint.Join(c.describeMissing(), c.adviseReplacement()),
 			Reason:     hint.Words(c.describeSoundStores() + ", but SQL is not available:"),
 			Steps:      slices.Concat(c.Nodes.Live.StartSQL, c.stepsForLostPods()),
 			covers: func(p problem.Problem) bool {
@@ -63,7 +63,7 @@ func (c *recommender) nextWiderCheck() NextAction {
 	}
 	return do(Other, "if the cluster does not serve, check all its stores", c.checkOfAll()).
 		or(hint.Say("to read the files of a running store: %s",
-			c.command("check", literal("--checksums"), c.StoreDirs)))
+			c.command("check", hint.Args("--checksums"), c.StoreDirs)))
 }
 
 // findDamagedAndDown looks at the stores that a repair would get. It returns the directories with
@@ -83,7 +83,7 @@ func (c *recommender) findDamagedAndDown() (damaged, down []string) {
 // are the directories on which no TiKV runs.
 func (c *recommender) nextIfUndamaged(down []string) NextAction {
 	pdAnswers, isHeld := c.Nodes.Live.PD != nil, c.Nodes.Live.Holds
-	notes := joinAdvice(c.describeMissing(), c.adviseReplacement())
+	notes := hint.Join(c.describeMissing(), c.adviseReplacement())
 	if len(down) == 0 && pdAnswers && !isHeld {
 		return NextAction{Kind: Serving,
 			Reason: c.sayNothingToRepair(": PD and a quorum of each region run")}.
@@ -91,7 +91,7 @@ func (c *recommender) nextIfUndamaged(down []string) NextAction {
 				"compare do that"), notes)
 	}
 	if len(down) > 0 && !isHeld {
-		notes = joinAdvice(notes, hint.Words("TiKV does not run on "+SomeDirs(down)+
+		notes = hint.Join(notes, hint.Words("TiKV does not run on "+SomeDirs(down)+
 			". Search docs/errors.md for the last lines of its log"))
 	}
 	// check cannot tell whether the cluster serves. Stores from snapshots of different moments also

@@ -181,7 +181,7 @@ func (c *recommender) nextForSetup() NextAction {
 		return do(Prepare, "then check again", c.stepThatChecksAgain().Run).given(
 			hint.Say("%s, because a disk is full: %s; free space, or enlarge the disk. This lists "+
 				"the files that you can delete: %s", startNoServer, SomeDirs(full),
-				c.command("inspect", literal("--space"), full)))
+				c.command("inspect", hint.Args("--space"), full)))
 	case c.hasSetupErrorWithOwnStep():
 		next.Reason = hint.Words(sound + ": follow the next step of each error, and check again")
 	case len(next.Steps) > 0:

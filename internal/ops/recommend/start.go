@@ -162,7 +162,7 @@ func (c *recommender) adviseUncheckedPD() hint.Message {
 	}
 	return hint.Say("PD was not checked. If it is lost, do not let a new PD bootstrap a new "+
 		"cluster. Follow these steps: %s",
-		c.command("inspect", literal("--pd-steps"), c.usableDirs()))
+		c.command("inspect", hint.Args("--pd-steps"), c.usableDirs()))
 }
 
 // resumeCommand returns a resume whose --without names the nodes that are gone or unusable.
@@ -192,7 +192,7 @@ func (c *recommender) nextResume() NextAction {
 	// PD may be unable to start as it is. It has no majority, or nobody has seen it.
 	case c.lacksMajorityOfPDDirs() || len(c.PDDirs) == 0 && last.PDURL == "":
 		next = do(Resume, "bring PD and TiKV back by these steps",
-			c.command("inspect", literal("--pd-steps"), slices.Concat(c.PDDirs, last.StoreDirs)))
+			c.command("inspect", hint.Args("--pd-steps"), slices.Concat(c.PDDirs, last.StoreDirs)))
 	case last.PDURL == "":
 		next = do(Resume, "start PD, "+relocation.SetURL+", and then", next.Command).
 			given(c.adviseMovedStores())

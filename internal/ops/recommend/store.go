@@ -142,15 +142,15 @@ func (c *recommender) nextMend(m *mendCommand) NextAction {
 	}
 	instruction := "repair the store, then check again"
 	if m.Records {
-		flags = append(flags, literal("--key", "all")...)
+		flags = append(flags, hint.Args("--key all")...)
 	}
 	if m.Others == plan.OthersWhole {
-		flags = append(flags, literal("--other-replicas=whole")...)
+		flags = append(flags, hint.Args("--other-replicas=whole")...)
 		instruction = "if the other stores run without errors, " + instruction
 	}
 	if m.raftLost {
-		flags = append(flags, literal("--raft-lost")...)
-		conditions = joinAdvice(hint.Words(
+		flags = append(flags, hint.Args("--raft-lost")...)
+		conditions = hint.Join(hint.Words(
 			"if the raft directory still exists, mount it, or specify it with --raft-dir, and "+
 				"check again. Continue ONLY if it is permanently lost"), conditions)
 	}
@@ -168,12 +168,12 @@ func (c *recommender) adviseIfClusterIsDown() hint.Message {
 	down := hint.Words("if the entire cluster is down, add the directories of PD and of all " +
 		"other stores, and check again")
 	if c.lacksClusterID() {
-		return joinAdvice(down, adviseIDs)
+		return hint.Join(down, adviseIDs)
 	}
 	// The last store of a cluster may lag. The flag costs nothing if it does not.
-	flags := literal("--to-ts", "consistent")
+	flags := hint.Args("--to-ts consistent")
 	if slices.ContainsFunc(c.errors(), isRaftMissing) {
-		flags = append(flags, literal("--raft-lost")...)
+		flags = append(flags, hint.Args("--raft-lost")...)
 	}
 	return hint.Say("%s; ONLY if all other stores are permanently lost, "+
 		"rebuild the cluster from this store. recover asks for their ids: %s", down,
@@ -197,11 +197,11 @@ func (c *recommender) adviseSoundStore() hint.Message {
 		"status 137), its configuration, and its limit of open files")
 	switch {
 	case s.Counts.Regions == 0:
-		return joinAdvice(hint.Words("this store has no region. If TiKV dies with \"duplicated "+
+		return hint.Join(hint.Words("this store has no region. If TiKV dies with \"duplicated "+
 			"store address\", add the directories of PD and of all other stores, and check again"),
 			next)
 	case s.HasOtherReplicas():
-		return joinAdvice(c.adviseIfClusterIsDown(), next,
+		return hint.Join(c.adviseIfClusterIsDown(), next,
 			hint.Words("a single store cannot show whether its raft log was truncated. If TiKV "+
 				"panics with \"to_commit\", see docs/errors.md"))
 	}

@@ -1,8 +1,6 @@
 package recommend
 
 import (
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 )
@@ -40,7 +38,7 @@ func (c *recommender) stateDoubt(ways Ways) hint.Message {
 	if ways.IfCopy == nil {
 		return describeDoubt(c.Location.Doubt)
 	}
-	return joinAdvice(hint.Say("%s", c.Location.Doubt.String()),
+	return hint.Join(hint.Say("%s", c.Location.Doubt.String()),
 		hint.Words("IF IT IS A COPY, or has moved, block the network to the original. Then:"),
 		ways.IfCopy, hint.Words("IF IT IS THE ORIGINAL, in its own place:"))
 }
@@ -59,6 +57,5 @@ func (c *recommender) addIsolateFlag(resume hint.Message) hint.Message {
 	if c.Location.Basis != relocation.ByOperator {
 		return resume
 	}
-	args := resume[0].Command
-	return hint.Message{{Command: slices.Concat(args[:1], literal("--"+relocation.Flag), args[1:])}}
+	return resume.With(hint.Args("--" + relocation.Flag))
 }

@@ -247,7 +247,7 @@ func TestNoStartWithAnyObstacles(t *testing.T) {
 		}
 		v := play(t, chosen...)
 		if (v.Next.Kind == Start) != (set == 0) || !v.Next.Exists() ||
-			v.Next.Text().HasFlag("failed-stores") {
+			strings.Contains(v.Next.Text().String(), "--failed-stores") {
 			t.Errorf("%v: kind %q: %s", chosen, v.Next.Kind, v.Next.Text())
 		}
 	}

@@ -242,7 +242,7 @@ func (r *reverter) checkNotEntered() error {
 // table that the sink does not have, or writes it under another name.
 func (r *reverter) findTables() (tables []*table, _ error) {
 	var causes []string
-	var flags hint.Part
+	var flags []hint.Flag
 	for _, name := range slices.Sorted(maps.Keys(r.places)) {
 		if slices.Contains(r.IgnoredTables, name) {
 			continue
@@ -264,7 +264,7 @@ func (r *reverter) findTables() (tables []*table, _ error) {
 			tables = append(tables, t)
 			continue
 		}
-		flags.Flags = append(flags.Flags, hint.Flag{Name: "ignore-table", Value: name}.Args()...)
+		flags = append(flags, hint.Flag{Name: "ignore-table", Value: name})
 	}
 	if causes == nil {
 		return tables, nil
@@ -272,8 +272,8 @@ func (r *reverter) findTables() (tables []*table, _ error) {
 	return nil, &errs.Error{Class: errs.ErrProblems, Op: opRevert,
 		Reason: strings.Join(causes, "; ") + ". No row was changed",
 		Advice: hint.Say("if the changefeed routes such a table to another name, or has "+
-			"force-replicate, reload the sink: %s. If it does not replicate these tables, add %s",
-			sinksRunbook, hint.Message{flags})}
+			"force-replicate, reload the sink: %s. If it does not replicate these tables, add `%s`",
+			sinksRunbook, hint.FlagArgs(flags...))}
 }
 
 // write reverts the tables, and records that in the guard.

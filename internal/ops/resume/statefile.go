@@ -312,12 +312,7 @@ func FindUnfinished(fs fsys.FS, cache string, repair undo.State, stores []string
 	if !isCurrent && !m.isOfOnlyPD() {
 		return nil
 	}
-	// %D gives one argument for each data directory. m.Flags say how the first run has reached PD.
-	command := hint.Say("`resume %D`", stores)
-	for _, f := range slices.Backward(m.Flags) { // each is inserted right after the word resume
-		command[0].Command = slices.Insert(command[0].Command, 1, f.Args()...)
-	}
-	return command
+	return hint.Say("`resume %s %D`", hint.FlagArgs(m.Flags...), stores) // as the first run
 }
 
 // FindPD returns how resume has reached the PD of some stores. The URL is "" if it has not.

@@ -47,20 +47,23 @@ const URLVariable = `"${PD_URL:?}"`
 // SetURL is the instruction for URLVariable.
 const SetURL = "set PD_URL to the client URL of this cluster's PD"
 
-// URLArg returns PD's URL as a word of a command; URLVariable if url is "".
-func URLArg(url string) hint.Arg {
+// URLFlag returns the flag --pd-url. Its value is URLVariable if url is "".
+func URLFlag(url string) []hint.Arg {
 	if url == "" {
-		return hint.Arg{Text: URLVariable}
+		return hint.Args("--pd-url " + URLVariable)
 	}
-	return hint.Arg{Text: url, Kind: hint.Value}
+	return hint.Args("--pd-url %s", url)
 }
 
 // QuoteURL returns PD's URL and a path as one word of a shell. url is "" if it is not known.
 func QuoteURL(url, path string) string {
-	if url == "" && path != "" {
+	switch {
+	case url != "":
+		return hint.Quote(url + path)
+	case path != "":
 		return URLVariable + hint.Quote(path)
 	}
-	return URLArg(url + path).String()
+	return URLVariable
 }
 
 // TrustedURL returns the first of PD's recorded client URLs if the cluster is still there, and

@@ -56,11 +56,11 @@ func (s *stepBuilder) addIsolateByHand() {
 
 // isolationCommand returns the step that runs resume on the stopped PD and on some stores.
 func (s *stepBuilder) isolationCommand(stores []string) Step {
-	run, member := s.resumeCommand(stores), "its newest member"
+	run := s.resumeCommand(stores).MapCommands(
+		func(c hint.Command) hint.Command { return append(c, hint.Args("PD-DIR…")...) })
+	member := "its newest member"
 	if s.pd != nil {
 		run, member = s.resumeCommand(slices.Concat(s.pd.Dirs, stores)), memberLabel(s.pd.Newest)
-	} else {
-		run[0].Command = append(run[0].Command, hint.Arg{Text: "PD-DIR…"})
 	}
 	return Step{What: "Do not start any server yet. Let tikv-repair isolate this cluster. It " +
 		"tells you when to start each server", Commands: []string{run.String()}, Run: run,

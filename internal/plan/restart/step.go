@@ -204,22 +204,16 @@ func (s *stepBuilder) addRunResume(repairArgs []string) {
 	s.add(step)
 }
 
-// resumeCommand returns the command line of resume.
+// resumeCommand returns resume for repairArgs: directories, or --plan and a file.
 func (s *stepBuilder) resumeCommand(repairArgs []string) hint.Message {
-	// In hint.Say, backticks enclose a command of tikv-repair. %D takes data directories, and %F
-	// a file.
-	resume := hint.Say("`resume %D`", repairArgs)
 	if len(repairArgs) == 2 && repairArgs[0] == "--plan" {
-		resume = hint.Say("`resume --plan %F`", repairArgs[1])
+		return hint.Say("`resume %s --plan %F`", s.resumeFlags(), repairArgs[1])
 	}
-	var flags []hint.Arg
-	for flag := range strings.FieldsSeq(s.tlsFlags()) {
-		flags = append(flags, hint.Arg{Text: flag})
-	}
-	flags = append(flags, hint.Arg{Text: "--pd-url"}, relocation.URLArg(s.url()))
-	// The flags follow the first word of the command.
-	resume[0].Command = slices.Insert(resume[0].Command, 1, flags...)
-	return resume
+	return hint.Say("`resume %s %D`", s.resumeFlags(), repairArgs)
+}
+
+func (s *stepBuilder) resumeFlags() []hint.Arg {
+	return append(hint.Args(s.tlsFlags()), relocation.URLFlag(s.url())...)
 }
 
 // longestShown bounds the body of a request that resume shows before it sends it.

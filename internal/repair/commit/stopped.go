@@ -66,7 +66,7 @@ func Stopped(fs fsys.FS, dir, command string, begun bool, err error) error {
 		// A failing disk must be copied first. Otherwise the error's own advice replaces the rerun,
 		// or precedes it after an I/O error.
 		switch own := errs.Advice(err); {
-		case advisesCopy(err) || advisesCopy(fsys.DiskFails(fs)):
+		case errs.DiskFails(err) || errs.DiskFails(fsys.DiskFails(fs)):
 			next = CopyAndUndo
 		case own != nil && class != errs.ErrIO:
 			next = own
@@ -79,7 +79,7 @@ func Stopped(fs fsys.FS, dir, command string, begun bool, err error) error {
 	}
 	// There is no fence. Only an I/O error without advice needs some. Of the cases below, the last
 	// one that fits wins.
-	if class != errs.ErrIO || errs.Next(err) != "" {
+	if class != errs.ErrIO || errs.Advice(err) != nil {
 		return err
 	}
 	next := hint.Say("no repair is unfinished: look for the cause in the kernel's log, free " +
@@ -155,6 +155,3 @@ func isOSError(err error) bool {
 	var no syscall.Errno
 	return errors.As(err, &path) || errors.As(err, &link) || errors.As(err, &no)
 }
-
-// advisesCopy tells whether err is that of a disk with bad sectors.
-func advisesCopy(err error) bool { return errs.Advice(err).String() == errs.FailingDisk.String() }

@@ -93,7 +93,7 @@ func (w *Rewriter) readShards(ctx context.Context, shards []shard) ([]*Effect, e
 
 // adviseOnDamage adds a next step to an error about damaged data, unless the error has one.
 func (w *Rewriter) adviseOnDamage(err error) error {
-	if !errors.Is(err, errs.ErrCorrupt) || errs.Next(err) != "" {
+	if !errors.Is(err, errs.ErrCorrupt) || errs.Advice(err) != nil {
 		return err
 	}
 	return &errs.Error{Class: errs.ErrCorrupt, Op: "read the write records", Err: err,

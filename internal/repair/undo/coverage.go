@@ -88,7 +88,7 @@ func (r *clusterRepair) repeatCommand() hint.Message {
 	if r.hasJournal(func(j dirJournal) bool { return j.isStore() && j.Changed }) {
 		flags = storeFlags // TiKV may have run, so a typed safe point may be out of date
 	}
-	return r.withTypedFlags(flags, joinCommandLine(again.recoverOrResetCommand(), pds, stores))
+	return r.withTypedFlags(flags, again.recoverOrResetCommand(pds, stores))
 }
 
 // findHolders returns for each repair the stores that have finished it, and have not undone it.

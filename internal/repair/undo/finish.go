@@ -14,8 +14,6 @@ import (
 // After an interrupted repair, status suggests the command that finishes it. Usually that is the
 // original command, built again from its plan and from the flags that the operator typed (Typed).
 // This file chooses the command, and rerun.go builds its flags.
-//
-// In hint.Say, backquotes enclose a command, %D stands for directories, and %F for a file.
 
 // finishCommand returns the command that finishes the repair; nil if the journals do not tell one.
 // unknownPlaces means that the repair has stores that the command cannot name.
@@ -84,7 +82,7 @@ func (r *clusterRepair) finishPlanCommand(unknownPlaces bool) hint.Message {
 	if len(pds) == 0 && r.isAtRecordedPlaces() {
 		pds = r.PDs
 	}
-	return r.withTypedFlags(clusterFlags, joinCommandLine(r.recoverOrResetCommand(), pds, stores))
+	return r.withTypedFlags(clusterFlags, r.recoverOrResetCommand(pds, stores))
 }
 
 // lacksLookInPaths tells whether an unfinished store uses files from --look-in, at unknown paths.

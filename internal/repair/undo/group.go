@@ -1,7 +1,7 @@
 // Package undo is about the backups that repairs leave in the directories of stores and of PD. It
 // says in which state each repair is, takes it back, releases its fence, and deletes its backup.
 //
-// state.go has the states, and next.go the command that follows each.
+// state.go has the states. Package recommend decides the action that follows each.
 package undo
 
 import (

@@ -93,7 +93,7 @@ func (p Pending) AllDirs() []string { return slices.Concat(p.StoreDirs, p.PDDirs
 
 // RecoverCommand returns a plain recover of the directories.
 func (p Pending) RecoverCommand() hint.Message {
-	return joinCommandLine(hint.Say("`recover`"), p.GivenPDDirs, p.StoreDirs)
+	return hint.Say("`recover %s %D`", hint.PDFlags(p.GivenPDDirs), p.StoreDirs)
 }
 
 func (j dirJournal) isBegunAndNotUndone() bool { return isInPlace(j.State) }

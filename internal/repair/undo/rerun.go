@@ -6,77 +6,50 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 )
 
 // After an interrupted repair, status prints the command that continues it, such as "recover
 // --failed-stores 4,5 --pd PD-DIR DIR1 DIR2". This file rebuilds that command from the backups:
 // from the plan, and from the flags that the operator typed (Typed).
-//
-// The command is built in pieces, which joinCommandLine puts on one line:
-//
-//	hint.Say("`recover`")       one element, with "recover" in its field Command
-//	hint.Say("`--pd %D`", dir)  one element, with both words in Flags; %D is a directory
 
 // recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
-// decisions. With other decisions, the command would not count as the same repair. The result has
-// one element for each flag, and no directories: pass it to joinCommandLine.
-func (r *clusterRepair) recoverOrResetCommand() hint.Message {
+// decisions. With other decisions, the command would not count as the same repair.
+func (r *clusterRepair) recoverOrResetCommand(pds, stores []string) hint.Message {
 	// r.Plan is not a plan.Plan, but an extract of it (Decisions).
-	decisions, t := r.Plan, hint.Say("`recover`")
-	add := func(format string, args ...any) { t = append(t, hint.Say(format, args...)...) }
+	decisions, words := r.Plan, hint.Args("recover")
+	add := func(format string, args ...any) { words = append(words, hint.Args(format, args...)...) }
 	if strings.HasPrefix(r.RepairID, "reset-") {
-		t = hint.Say("`reset`")
+		words = hint.Args("reset")
 	}
 	if r.hasJournal(func(j dirJournal) bool { return j.RaftLost }) {
-		add("`--raft-lost`")
+		add("--raft-lost")
 	}
 	if decisions.Quick { // without it, the command can meet damage that the plan does not know
-		add("`--quick`")
+		add("--quick")
 	}
 	if len(decisions.Failed) > 0 {
-		add("`--failed-stores %s`", strings.ReplaceAll(humanize.IDs(decisions.Failed), " ", ""))
+		add("--failed-stores %s", strings.ReplaceAll(humanize.IDs(decisions.Failed), " ", ""))
 	}
 	if decisions.Consistent {
-		add("`--to-ts consistent`")
+		add("--to-ts consistent")
 	} else if r.ToTS != 0 {
-		add("`--to-ts %s`", r.ToTS)
+		add("--to-ts %s", r.ToTS)
 	}
 	for _, h := range decisions.ByHand {
-		t = append(t, byHandFlag(h)...)
+		switch h.What {
+		case "winner":
+			add("--winner %d=%d", h.Region, h.Store)
+		case "tombstone":
+			add("--tombstone %d@%d", h.Region, h.Store)
+		default:
+			add("--recreate %d", h.Region)
+		}
 	}
 	if len(decisions.Forced) > 0 {
-		add("`--force=%s`", strings.Join(decisions.Forced, ","))
+		add("--force=%s", strings.Join(decisions.Forced, ","))
 	}
-	return t
-}
-
-// byHandFlag returns the flag that repeats the operator's decision about one region.
-func byHandFlag(h plan.ByHand) hint.Message {
-	switch h.What {
-	case "winner":
-		return hint.Say("`--winner %d=%d`", h.Region, h.Store)
-	case "tombstone":
-		return hint.Say("`--tombstone %d@%d`", h.Region, h.Store)
-	}
-	return hint.Say("`--recreate %d`", h.Region)
-}
-
-// joinCommandLine joins the elements of t into one command line, and appends the directories of PD
-// and of the stores.
-func joinCommandLine(t hint.Message, pds, stores []string) hint.Message {
-	for _, dir := range pds {
-		t = append(t, hint.Say("`--pd %D`", dir)...)
-	}
-	var args []hint.Arg
-	for _, element := range t {
-		args = slices.Concat(args, element.Command, element.Flags)
-	}
-	for _, dir := range stores {
-		args = append(args, hint.Arg{Text: dir, Kind: hint.Dir})
-	}
-	return hint.Message{{Command: args}}
+	return hint.Say("`%s %s %D`", words, hint.PDFlags(pds), stores)
 }
 
 // The backups come from hosts that are not trusted, so status prints only the commands and flags
@@ -107,8 +80,8 @@ func Repeatable(typed []hint.Flag) []hint.Flag {
 		func(f hint.Flag) bool { return !slices.Contains(allFlags, f.Name) })
 }
 
-// withTypedFlags inserts the flags that the operator typed for the repair into the first command of
-// t. It takes only the flags in names.
+// withTypedFlags inserts the flags that the operator typed for the repair into the command of t. It
+// takes only the flags in names.
 func (r *clusterRepair) withTypedFlags(names []string, t hint.Message) hint.Message {
 	// apply can run separately for each store, with paths that fit only that store.
 	if r.Command == agent.CommandApply && !r.hasSameFlagsEverywhere() {
@@ -117,12 +90,10 @@ func (r *clusterRepair) withTypedFlags(names []string, t hint.Message) hint.Mess
 	var flags []hint.Arg
 	for _, f := range r.Typed {
 		if slices.Contains(names, f.Name) {
-			flags = append(flags, f.Args()...)
+			flags = append(flags, hint.FlagArgs(f)...)
 		}
 	}
-	const afterCommandName = 1
-	t[0].Command = slices.Insert(t[0].Command, afterCommandName, flags...)
-	return t
+	return t.With(flags)
 }
 
 // hasSameFlagsEverywhere tells whether each directory has a journal of the repair, and all stores

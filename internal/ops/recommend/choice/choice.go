@@ -10,6 +10,7 @@ import (
 	"encoding/json"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
@@ -61,12 +62,12 @@ func (t RecoverFlags) ToTS() string {
 }
 
 // Flags returns the words that these flags add to the command line.
-func (t RecoverFlags) Flags() (flags []string) {
+func (t RecoverFlags) Flags() (flags []hint.Arg) {
 	if to := t.ToTS(); to != "" {
-		flags = []string{"--to-ts", to}
+		flags = hint.Args("--to-ts " + to)
 	}
 	for _, name := range t.Forced() {
-		flags = append(flags, "--force="+name)
+		flags = append(flags, hint.Arg{Text: "--force=" + name})
 	}
 	return flags
 }

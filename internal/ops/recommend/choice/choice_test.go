@@ -43,7 +43,7 @@ func rewindMeets(err error, problems ...problem.Problem) func(RecoverFlags) DryR
 }
 
 func commandOf(c Choice) hint.Message {
-	return hint.Words(strings.Join(append([]string{"recover"}, c.Flags()...), " "))
+	return hint.Words(hint.Part{Flags: hint.Args("recover %s", c.Flags())}.String())
 }
 
 // screen returns all that check says about the choices.

@@ -141,10 +141,9 @@ func HistoryFlags(p *plan.Plan) []hint.Arg {
 	if since == 0 || since.Physical() >= until.Physical() { // the flags have only milliseconds
 		return nil
 	}
-	flags := []hint.Arg{{Text: "--verbose"}, {Text: "--since"}, {Text: since.RFC3339()},
-		{Text: "--until"}, {Text: until.RFC3339()}}
+	flags := hint.Args("--verbose --since %s --until %s", since.RFC3339(), until.RFC3339())
 	if ids := suspectedTables(p, until); len(ids) > 0 {
-		flags = append(flags, hint.Arg{Text: "--table"}, hint.Arg{Text: strings.Join(ids, ",")})
+		flags = append(flags, hint.Args("--table %s", strings.Join(ids, ","))...)
 	}
 	return flags
 }

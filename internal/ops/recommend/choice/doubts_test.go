@@ -72,8 +72,8 @@ func TestHistoryNamesOnlyTablesThatItCanFind(t *testing.T) {
 	}
 	p := &plan.Plan{Consistency: &report.Consistency{Newest: end, Silent: tablesOf(7),
 		SilentSince: hour, Outage: &report.Outage{Newest: end, Stopped: hour}}}
-	period := []hint.Arg{{Text: "--verbose"}, {Text: "--since"}, {Text: hour.RFC3339()},
-		{Text: "--until"}, {Text: ago(59 * time.Minute).RFC3339()}}
+	period := hint.Args("--verbose --since %s --until %s", hour.RFC3339(),
+		ago(59*time.Minute).RFC3339())
 	if got := HistoryFlags(p); !slices.Equal(got, period) {
 		t.Errorf("without a loss statement: %v", got)
 	}
@@ -81,7 +81,7 @@ func TestHistoryNamesOnlyTablesThatItCanFind(t *testing.T) {
 		lagging(0, loss.SchemaName), lagging(6, "mysql.stats_meta"), lagging(7, "d.a"),
 		lagging(7, "d.a"), lagging(8, "table 8"), lagging(9, "d.b partition p0"),
 		lossOf(10, "d.later", plan.FatePossible, replicastate.LossOutcome, ago(time.Minute))}}
-	want := append(period, hint.Arg{Text: "--table"}, hint.Arg{Text: "7,9"})
+	want := append(period, hint.Args("--table %s", "7,9")...)
 	if got := HistoryFlags(p); !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}

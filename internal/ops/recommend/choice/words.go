@@ -27,15 +27,11 @@ func (c Choice) Purpose() string {
 
 // Warn says what stays wrong after the recommended choice, and why it needs --force. hasOthers:
 // a rewind is among the alternatives.
-func (c Choice) Warn(hasOthers bool) hint.Message {
-	var b hint.Builder
-	for i, warning := range c.listWarnings(hasOthers) {
-		if i > 0 {
-			b.Literal(hint.Or)
-		}
-		b.Append(hint.Words(warning))
+func (c Choice) Warn(hasOthers bool) (all hint.Message) {
+	for _, warning := range c.listWarnings(hasOthers) {
+		all = hint.Join(all, hint.Words(warning))
 	}
-	return b.Text()
+	return all
 }
 
 // Offer returns the line of a choice that is not recommended. change says how to get its command.
