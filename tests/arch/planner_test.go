@@ -141,3 +141,39 @@ func assignedFields(f *ast.FuncDecl) (fields []*ast.Ident) {
 	}
 	return fields
 }
+
+// The rules of check read what its examiner has found. If one of them changed that, their order
+// would decide the advice.
+func TestRulesOfCheckOnlyRead(t *testing.T) {
+	set := token.NewFileSet()
+	for _, s := range sources(t, ".go") {
+		if s.isTest() || path.Dir(s.name) != "internal/ops/recommend" {
+			continue
+		}
+		file, err := parser.ParseFile(set, s.name, s.text, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, d := range file.Decls {
+			f, ok := d.(*ast.FuncDecl)
+			if !ok || ownerOf(f) != "recommender" {
+				continue
+			}
+			own := f.Recv.List[0].Names[0].Name + "."
+			for n := range ast.Preorder(f) {
+				var changed []ast.Expr
+				switch n := n.(type) {
+				case *ast.AssignStmt:
+					changed = n.Lhs
+				case *ast.ExprStmt: // a call without a result, such as Add
+					changed = []ast.Expr{n.X}
+				}
+				for _, e := range changed {
+					if strings.HasPrefix(types.ExprString(e), own) {
+						t.Errorf("%s: a rule changes its input", set.Position(e.Pos()))
+					}
+				}
+			}
+		}
+	}
+}

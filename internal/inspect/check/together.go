@@ -35,6 +35,12 @@ func (t *Together) Add(problems ...problem.Problem) {
 	problem.Sort(t.Problems)
 }
 
+// Clone returns a copy that shares no list.
+func (t Together) Clone() Together {
+	return Together{slices.Clone(t.Problems), maps.Clone(t.More), slices.Clone(t.NotChecked),
+		maps.Clone(t.countByName)}
+}
+
 func (t *Together) add(p problem.Problem) {
 	if t.countByName == nil {
 		t.countByName, t.More = map[string]int{}, map[string]uint64{}

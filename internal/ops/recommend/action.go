@@ -1,6 +1,8 @@
 package recommend
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend/choice"
@@ -10,10 +12,8 @@ import (
 // Kind says what a NextAction asks of the operator.
 type Kind string
 
-// The kinds of actions.
+// The kinds of actions. Only an action that does not exist has none.
 const (
-	// Other is any advice that settles nothing yet, such as a wider check, or no advice at all.
-	Other Kind = ""
 	// Start: the servers can start as usual. Serving: they run, and need nothing.
 	Start   Kind = "start"
 	Serving Kind = "serving"
@@ -29,7 +29,23 @@ const (
 	FinishRepair Kind = "finish-repair"
 	// CloseRepair: only the undo files of a repair are left.
 	CloseRepair Kind = "close-repair"
+
+	// The other kinds leave open what the cluster needs.
+
+	// Check: check or status must tell more, for example with other directories.
+	Check Kind = "check"
+	// ByHand: the operator follows the advice of the errors, or the manual.
+	ByHand Kind = "by-hand"
+	// RestorePD: if members of PD are lost, their steps come first.
+	RestorePD Kind = "restore-pd"
+	// RecoverUntried is a recover that has had no dry run. The operator decides on it.
+	RecoverUntried Kind = "recover-untried"
 )
+
+// isDefinite tells whether an action says what the cluster needs.
+func (k Kind) isDefinite() bool {
+	return !slices.Contains([]Kind{"", Check, ByHand, RestorePD, RecoverUntried}, k)
+}
 
 // NextAction is the one thing that the operator should do next. Its messages are for people: code
 // decides by Kind and by the other typed fields.
@@ -99,8 +115,8 @@ func (a NextAction) Exists() bool { return a.Conditions != nil || a.Reason != ni
 
 // LeadsToService tells whether the action ends with servers that run, and start after a reboot.
 func (a NextAction) LeadsToService() bool {
-	return a.Kind == Resume || a.Kind == Recover || a.Kind == RecoverOnline || a.offersResume ||
-		restart.LeadToService(a.Steps)
+	return slices.Contains([]Kind{Resume, Recover, RecoverOnline, RecoverUntried}, a.Kind) ||
+		a.offersResume || restart.LeadToService(a.Steps)
 }
 
 // Instruction returns the conditions, the reason and the command as one text.

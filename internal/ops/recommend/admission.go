@@ -18,46 +18,46 @@ import (
 // into steps. They change only PD, so they cost no commit. They end with another check: the need
 // for a repair depends on what PD knows.
 
-// checkAdmission sets c.admission. It needs the result of diagnose.
-func (c *recommender) checkAdmission() {
-	if c.pdSummary == nil || c.pdSummary.New || len(c.usable) == 0 || c.isNarrowCheck() {
+// checkAdmission sets e.admission. It needs the result of diagnose.
+func (e *examiner) checkAdmission() {
+	if e.pdSummary == nil || e.pdSummary.New || len(e.usable) == 0 || e.isNarrowCheck() {
 		return
 	}
-	f := admission.Facts{PD: c.pdSummary, AllGiven: len(c.missing) == 0,
-		AwaitsResume: c.awaitsResume()}
+	f := admission.Facts{PD: e.pdSummary, AllGiven: len(e.missing) == 0,
+		AwaitsResume: e.awaitsResume()}
 	// The logs of running stores are not read, and a missing store may have the leader.
-	f.Current = !c.hasDamagedStore() && (f.AllGiven || !c.HasRunningStore()) &&
-		!slices.ContainsFunc(c.crossCheck.Problems, showsNoQuorum)
-	switch live := c.Nodes.Live; {
-	case c.pdEvidence != nil:
-		f.Regions, f.KnowsRegions = c.pdEvidence.Regions, true
+	f.Current = !e.hasDamagedStore() && (f.AllGiven || !e.HasRunningStore()) &&
+		!slices.ContainsFunc(e.crossCheck.Problems, showsNoQuorum)
+	switch live := e.Nodes.Live; {
+	case e.pdEvidence != nil:
+		f.Regions, f.KnowsRegions = e.pdEvidence.Regions, true
 	case live.RegionsErr == nil:
 		f.Regions, f.KnowsRegions = live.Regions, true
-		if c.HasRunningStore() {
+		if e.HasRunningStore() {
 			f.Served = live.Led
 		}
 	default:
-		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked,
+		e.crossCheck.NotChecked = append(e.crossCheck.NotChecked,
 			"the regions of PD: "+errs.Reason(live.RegionsErr))
 	}
-	for _, result := range c.Stores {
+	for _, result := range e.Stores {
 		s := result.Admission()
-		for _, n := range c.nodesAt(s.Dir) {
+		for _, n := range e.nodesAt(s.Dir) {
 			s.Address = n.Advertised
 		}
 		switch {
-		case s.ID == 0 || c.isNewStore(result): // both have problems of their own
-		case s.ClusterID == c.pdSummary.ClusterID:
+		case s.ID == 0 || e.isNewStore(result): // both have problems of their own
+		case s.ClusterID == e.pdSummary.ClusterID:
 			f.Stores = append(f.Stores, s)
 		default:
 			f.Foreign = append(f.Foreign, s)
 		}
 	}
-	c.admission = admission.Check(f)
-	if older := c.admission.Older; older != nil {
-		older.Until = c.pdSummary.Window.Value
-		if c.hasRecoverPlan() && c.recovery.StaysWrong() != nil {
-			older.Newest = c.recovery.StaysWrong().Newest
+	e.admission = admission.Check(f)
+	if older := e.admission.Older; older != nil {
+		older.Until = e.pdSummary.Window.Value
+		if e.hasRecoverPlan() && e.recovery.StaysWrong() != nil {
+			older.Newest = e.recovery.StaysWrong().Newest
 		}
 	}
 }
@@ -65,17 +65,17 @@ func (c *recommender) checkAdmission() {
 // findStoresOlderThanGC reports stores that only TiDB's GC shows to be older than PD, because no
 // region has changed since. TiDB commits each safe point to mysql.tidb before it tells PD, and it
 // commits its lease every minute. PD's disk is often the later one in a copy, so copies are exempt.
-func (c *recommender) findStoresOlderThanGC() {
-	if c.pdEvidence == nil || !c.hasRecoverPlan() || c.needsRecover() || c.needsIsolation() ||
-		c.admission.Older != nil || len(c.missing)+len(c.errorsOfStores()) > 0 {
+func (e *examiner) findStoresOlderThanGC() {
+	if e.pdEvidence == nil || !e.hasRecoverPlan() || e.needsRecover() || e.needsIsolation() ||
+		e.admission.Older != nil || len(e.missing)+len(e.errorsOfStores()) > 0 {
 		return
 	}
-	p, safePoint := c.recovery.Plan, c.pdEvidence.SafePoint.TS
+	p, safePoint := e.recovery.Plan, e.pdEvidence.SafePoint.TS
 	hasTiDB := p.AfterRepair != nil && p.AfterRepair.Schema != nil
 	if v := p.Verdict(); hasTiDB && v != nil && v.Newest != 0 &&
 		safePoint.Time().Sub(v.Newest.Time()) > 2*time.Minute {
-		c.crossCheck.Add(&problem.StoresBehindPD{SafePoint: safePoint, Newest: v.Newest,
-			Until: c.pdSummary.Window.Value})
+		e.crossCheck.Add(&problem.StoresBehindPD{SafePoint: safePoint, Newest: v.Newest,
+			Until: e.pdSummary.Window.Value})
 	}
 }
 

@@ -59,44 +59,44 @@ type unusableDir struct {
 // diagnose finds the missing stores, and plans recover on the others. It does so even without
 // errors, because stores from different moments each look sound alone. It fails only if it is
 // interrupted.
-func (c *recommender) diagnose() error {
-	c.missing = slices.Clone(c.Nodes.Gone.Stores)
-	if !c.maySuggestRecover(len(c.errorsOfStores()) == 0) {
+func (e *examiner) diagnose() error {
+	e.missing = slices.Clone(e.Nodes.Gone.Stores)
+	if !e.maySuggestRecover(len(e.errorsOfStores()) == 0) {
 		return nil
 	}
-	c.joinPD()
-	clusterID, isClusterKnown := c.findCluster()
-	c.classifyStores(clusterID)
-	if !isClusterKnown || len(c.usable) == 0 {
+	e.joinPD()
+	clusterID, isClusterKnown := e.findCluster()
+	e.classifyStores(clusterID)
+	if !isClusterKnown || len(e.usable) == 0 {
 		return nil
 	}
-	c.findMissing()
-	c.noQuorum = len(c.missing) > 0 && slices.ContainsFunc(c.crossCheck.Problems, showsNoQuorum)
-	if c.HasRunningStore() {
+	e.findMissing()
+	e.noQuorum = len(e.missing) > 0 && slices.ContainsFunc(e.crossCheck.Problems, showsNoQuorum)
+	if e.HasRunningStore() {
 		// A dry run needs stopped stores, so guess the command.
-		c.recovery = c.guessRecoverCommand()
+		e.recovery = e.guessRecoverCommand()
 		return nil
 	}
-	c.recovery = c.findRecoverCommand()
-	if errs.IsInterrupted(c.recovery.Err) {
-		return c.recovery.Err
+	e.recovery = e.findRecoverCommand()
+	if errs.IsInterrupted(e.recovery.Err) {
+		return e.recovery.Err
 	}
-	if adopted := c.adoptUnsupported(c.recovery.Err); adopted {
+	if adopted := e.adoptUnsupported(e.recovery.Err); adopted {
 		return nil
 	}
-	c.dropGarbage(c.recovery.planWithoutRewind)
+	e.dropGarbage(e.recovery.planWithoutRewind)
 	// Errors and a lost quorum show already that a repair is needed.
-	if len(c.errorsOfStores()) == 0 && !c.noQuorum {
-		c.noteHiddenNeedForRepair()
+	if len(e.errorsOfStores()) == 0 && !e.noQuorum {
+		e.noteHiddenNeedForRepair()
 	}
-	c.notePDSchema()
+	e.notePDSchema()
 	return nil
 }
 
 // dropGarbage takes the missing values out of the problems of a store, if a plan has
 // found them all in dropped tables. p may be nil.
-func (c *recommender) dropGarbage(p *plan.Plan) {
-	for _, s := range c.Stores {
+func (e *examiner) dropGarbage(p *plan.Plan) {
+	for _, s := range e.Stores {
 		if p != nil && p.Store(s.StoreID) != nil && p.Store(s.StoreID).HalfDestroyed {
 			s.DropLostValues()
 		}
@@ -106,26 +106,26 @@ func (c *recommender) dropGarbage(p *plan.Plan) {
 // noteHiddenNeedForRepair is for stores that have a quorum and no error. If the planned recover
 // would change or rewind them all the same, they do not fit together. Disk snapshots from different
 // moments are an example.
-func (c *recommender) noteHiddenNeedForRepair() {
-	switch r := c.recovery; {
+func (e *examiner) noteHiddenNeedForRepair() {
+	switch r := e.recovery; {
 	case r.planWithoutRewind != nil:
-		c.unfit = c.unfitProblem(r.planWithoutRewind, r.rewinds())
+		e.unfit = e.unfitProblem(r.planWithoutRewind, r.rewinds())
 	case r.Fails():
-		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked,
+		e.crossCheck.NotChecked = append(e.crossCheck.NotChecked,
 			"whether all regions can elect a leader: "+errs.Reason(r.Err))
 	}
 }
 
 // notePDSchema reports it if the dry run has found that PD does not fit TiDB's schema. That needs
 // no word if resume will follow, which corrects PD.
-func (c *recommender) notePDSchema() {
-	if !c.hasRecoverPlan() || c.needsRecover() || c.awaitsResume() {
+func (e *examiner) notePDSchema() {
+	if !e.hasRecoverPlan() || e.needsRecover() || e.awaitsResume() {
 		return
 	}
-	for _, p := range c.recovery.Plan.Problems {
+	for _, p := range e.recovery.Plan.Problems {
 		if p.Name == new(problem.PDSchema).Name() {
 			const noStore = 0
-			c.crossCheck.Add(p.At(noStore))
+			e.crossCheck.Add(p.At(noStore))
 		}
 	}
 }
@@ -191,42 +191,42 @@ func showsNoQuorum(p problem.Problem) bool {
 	return false
 }
 
-// joinPD sets c.pdSummary and c.pdEvidence from the given members of PD. It ignores a PD of
+// joinPD sets e.pdSummary and e.pdEvidence from the given members of PD. It ignores a PD of
 // another cluster: some stores know their cluster id, and none has that of PD. If PD runs, only
-// c.pdSummary is set, from its answer over the network.
-func (c *recommender) joinPD() {
-	if c.Nodes.Live.hasRunningPD() {
-		c.pdSummary = c.Nodes.Live.PD
+// e.pdSummary is set, from its answer over the network.
+func (e *examiner) joinPD() {
+	if e.Nodes.Live.hasRunningPD() {
+		e.pdSummary = e.Nodes.Live.PD
 		return
 	}
-	members := slices.DeleteFunc(slices.Clone(c.PD),
-		func(m *check.PDResult) bool { return !slices.Contains(c.PDDirs, m.Dir) })
-	e := check.JoinMembers(members)
-	if e == nil || len(members) < len(c.PDDirs) { // check has reported the cause
+	members := slices.DeleteFunc(slices.Clone(e.PD),
+		func(m *check.PDResult) bool { return !slices.Contains(e.PDDirs, m.Dir) })
+	pd := check.JoinMembers(members)
+	if pd == nil || len(members) < len(e.PDDirs) { // check has reported the cause
 		return
 	}
-	withClusterID := slices.DeleteFunc(slices.Clone(c.Stores),
+	withClusterID := slices.DeleteFunc(slices.Clone(e.Stores),
 		func(s *check.CheckResult) bool { return s.ClusterID == 0 })
-	isOfPD := func(s *check.CheckResult) bool { return s.ClusterID == e.ClusterID }
+	isOfPD := func(s *check.CheckResult) bool { return s.ClusterID == pd.ClusterID }
 	if len(withClusterID) == 0 || slices.ContainsFunc(withClusterID, isOfPD) {
-		c.pdSummary, c.pdEvidence = &e.ClusterState, e
+		e.pdSummary, e.pdEvidence = &pd.ClusterState, pd
 	}
 }
 
 // classifyStores divides the directories into usable and unusable ones.
-func (c *recommender) classifyStores(clusterID uint64) {
-	for _, dir := range c.EmptyDirs {
-		c.unusable = append(c.unusable, unusableDir{dir: dir, why: hasNoData, empty: true})
+func (e *examiner) classifyStores(clusterID uint64) {
+	for _, dir := range e.EmptyDirs {
+		e.unusable = append(e.unusable, unusableDir{dir: dir, why: hasNoData, empty: true})
 	}
-	for _, s := range c.Stores {
+	for _, s := range e.Stores {
 		switch {
-		case c.isNewStore(s):
-			c.unusable = append(c.unusable,
+		case e.isNewStore(s):
+			e.unusable = append(e.unusable,
 				unusableDir{dir: s.Dir, why: hasNewStore, empty: true})
 		case s.ClusterID != 0 && s.ClusterID != clusterID:
-			c.unusable = append(c.unusable, unusableDir{dir: s.Dir, why: isOfOtherCluster})
+			e.unusable = append(e.unusable, unusableDir{dir: s.Dir, why: isOfOtherCluster})
 		default:
-			c.usable = append(c.usable, s)
+			e.usable = append(e.usable, s)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func (v *Verdict) Obstacles() (found []problem.Problem) {
 
 // AdviseCheck sends the operator to check, and names what speaks against a start.
 func (v *Verdict) AdviseCheck(dirs []string) hint.Message {
-	if v == nil || v.Next.Kind == Other {
+	if v == nil || !v.Next.Kind.isDefinite() {
 		return hint.Say("before you start a server: `check %D`", dirs)
 	}
 	return hint.Say("%s: `check %D`", v.warnAgainstStart(), dirs)

@@ -25,7 +25,7 @@ func (c *recommender) nextWithoutRecover(errors []problem.Problem) NextAction {
 	}
 	// The damage is too much even for recover.
 	if r := c.recovery; r != nil && r.Fails() && errs.Unreadable(r.Err) {
-		return NextAction{Conditions: c.adviseLookIn(), Reason: c.explainFailedRecover()}
+		return NextAction{Kind: ByHand, Reason: c.explainFailedRecover()}.given(c.adviseLookIn())
 	}
 	looksLikeJobForRecover := slices.ContainsFunc(errors, isCuredByRecover)
 	// The caller has decided against recover, so a plan that exists is of no help. Say so if a
@@ -34,15 +34,15 @@ func (c *recommender) nextWithoutRecover(errors []problem.Problem) NextAction {
 		return c.nextIfRecoverChangesNothing()
 	}
 	if c.hasOnlyPDOfOtherCluster(errors) {
-		return do(Other, "ONLY if the PD of these stores is lost, create a new one with these steps",
-			c.pdStepsWithoutPD()).covering(isError).given(hint.Words("the stores belong to one " +
-			"cluster, and PD to another: pass the directories of one cluster"))
+		return do(RestorePD, "ONLY if the PD of these stores is lost, create a new one with these "+
+			"steps", c.pdStepsWithoutPD()).covering(isError).given(hint.Words("the stores belong " +
+			"to one cluster, and PD to another: pass the directories of one cluster"))
 	}
 	if c.isSingleStore() {
 		return c.nextOfSingleStore(errors)
 	}
 	if c.checksOnlySomeNodes() && looksLikeJobForRecover { // too few stores to suggest recover
-		return do(Other, "check all stores, for the command that repairs them", c.checkOfAll()).
+		return do(Check, "check all stores, for the command that repairs them", c.checkOfAll()).
 			covering(isCuredByRecover)
 	}
 	return c.nextFromAdviceOf(errors)
@@ -99,9 +99,9 @@ func (c *recommender) nextFromAdviceOf(errors []problem.Problem) NextAction {
 	first := problem.Advice(errors[0])
 	hasOtherAdvice := func(p problem.Problem) bool { return !problem.Advice(p).Equal(first) }
 	if slices.ContainsFunc(errors, hasOtherAdvice) {
-		return do(Other, "follow the next step of each error", nil)
+		return do(ByHand, "follow the next step of each error", nil)
 	}
-	return NextAction{Reason: hint.Join(c.fillInDirs(first, c.dirWithAll(errors))),
+	return NextAction{Kind: ByHand, Reason: c.fillInDirs(first, c.dirWithAll(errors)),
 		covers: isError}
 }
 
@@ -124,10 +124,10 @@ func (c *recommender) nextIfRecoverChangesNothing() NextAction {
 		// The start replaces the advice of the errors that would normally call for recover.
 		return c.nextStart(isCuredByRecover).given(why)
 	}
-	next := do(Other, "recover would change nothing: follow the next step of each error", nil)
+	next := do(ByHand, "recover would change nothing: follow the next step of each error", nil)
 	if c.awaitsResume() {
 		next = c.nextResume().given(next.Reason)
-		next.Kind, next.offersResume = Other, true
+		next.Kind, next.offersResume = ByHand, true
 	}
 	return next
 }
@@ -163,13 +163,13 @@ func (c *recommender) nextForRunningStore(damaged *check.CheckResult) NextAction
 			func(s *check.CheckResult) bool { return s.Running && s.Dir == dir })
 	})
 	if t := c.Nodes.Cluster; t != nil {
-		down = slices.Concat(down, t.UnseenStores().IDs(), c.planner.FindStoppedOthers())
+		down = slices.Concat(down, t.UnseenStores().IDs(), c.findStoppedOthers())
 	}
 	if len(down) > 0 {
-		return do(Other, "do not stop "+damaged.Dir+" yet: regions may lose their quorum, because "+
+		return do(Check, "do not stop "+damaged.Dir+" yet: regions may lose their quorum, because "+
 			"TiKV is not known to run on "+SomeDirs(down)+". Once it runs there, check again",
 			c.command("check", hint.Args("--checksums"), []string{damaged.Dir}))
 	}
-	return do(Other, "handle one store at a time, while all others run: stop its TiKV, and check "+
+	return do(Check, "handle one store at a time, while all others run: stop its TiKV, and check "+
 		"it for the command that repairs it", c.command("check", nil, []string{damaged.Dir}))
 }

@@ -15,19 +15,19 @@ import (
 
 // setOtherStoresAside returns the stores of PD's cluster. If PD and the stores do not show which
 // cluster is meant, it returns all stores.
-func (c *recommender) setOtherStoresAside() []*check.CheckResult {
-	id := c.clusterOfPD()
+func (e *examiner) setOtherStoresAside() []*check.CheckResult {
+	id := e.clusterOfPD()
 	isOther := func(s *check.CheckResult) bool { return s.ClusterID != id && s.ClusterID != 0 }
 	fits := func(s *check.CheckResult) bool { return s.ClusterID == id }
-	if id == 0 || !slices.ContainsFunc(c.Stores, fits) {
-		return c.Stores
+	if id == 0 || !slices.ContainsFunc(e.Stores, fits) {
+		return e.Stores
 	}
-	for _, s := range c.Stores {
+	for _, s := range e.Stores {
 		if isOther(s) {
-			c.setup.otherStores = append(c.setup.otherStores, s)
+			e.setup.otherStores = append(e.setup.otherStores, s)
 		}
 	}
-	return slices.DeleteFunc(slices.Clone(c.Stores), isOther)
+	return slices.DeleteFunc(slices.Clone(e.Stores), isOther)
 }
 
 // clusterOfPD returns the cluster id on which all members of PD agree; 0 if they do not.
@@ -64,7 +64,7 @@ func (c *recommender) nextWithoutOtherStores() NextAction {
 	if c.hasDeployment() {
 		again = c.command("check", c.withoutFlag(names), slices.Concat(c.Nodes.PDs, c.Nodes.Stores))
 	}
-	return do(Other, "otherwise keep that store stopped, and check the cluster without it", again).
+	return do(Check, "otherwise keep that store stopped, and check the cluster without it", again).
 		given(conditions, hint.Words("if a wrong disk is mounted there, mount the right one")).
 		covering(func(problem.Problem) bool { return true })
 }

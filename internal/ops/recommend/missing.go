@@ -65,29 +65,29 @@ type Gone struct {
 	Class error
 }
 
-// findMissing adds the unseen stores to c.missing.
-func (c *recommender) findMissing() {
-	unseen := c.findUnseen()
-	for _, s := range c.usable {
+// findMissing adds the unseen stores to e.missing.
+func (e *examiner) findMissing() {
+	unseen := e.findUnseen()
+	for _, s := range e.usable {
 		if s.StoreID == 0 {
-			unseen = c.dropPossibleIDsOf(s, unseen)
+			unseen = e.dropPossibleIDsOf(s, unseen)
 		}
 	}
 	for _, m := range unseen {
-		c.addMissing(m)
+		e.addMissing(m)
 	}
 }
 
-// correctMissing brings c.missing in line with the examination by recover. That sees more of a
+// correctMissing brings e.missing in line with the examination by recover. That sees more of a
 // damaged store than its check does: it restores lost ids and region records.
 //
 // It can also see less. For example, check reads the id 7 in a damaged block, and so misses store
 // 5. recover finds the id 5 there, and would refuse --failed-stores 5.
-func (c *recommender) correctMissing(found repair.Found) {
-	c.missing = slices.DeleteFunc(c.missing,
+func (e *examiner) correctMissing(found repair.Found) {
+	e.missing = slices.DeleteFunc(e.missing,
 		func(m MissingStore) bool { return !m.isGoneNode() && slices.Contains(found.IDs, m.ID) })
 	for _, m := range found.Missing {
-		c.addMissing(MissingStore{ID: m.Store, Address: m.Address})
+		e.addMissing(MissingStore{ID: m.Store, Address: m.Address})
 	}
 }
 
@@ -152,15 +152,15 @@ func (c *recommender) indexOfGoneNode(store MissingStore) int {
 		func(m MissingStore) bool { return m.isGoneNode() && m.Address == store.Address })
 }
 
-// addMissing adds a store with an id to c.missing. If the list has it as a gone node without an id,
+// addMissing adds a store with an id to e.missing. If the list has it as a gone node without an id,
 // that entry gets the id.
-func (c *recommender) addMissing(store MissingStore) {
-	if slices.ContainsFunc(c.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
+func (e *examiner) addMissing(store MissingStore) {
+	if slices.ContainsFunc(e.missing, func(m MissingStore) bool { return m.ID == store.ID }) {
 		return
 	}
-	if i := c.indexOfGoneNode(store); i >= 0 && c.missing[i].ID == 0 {
-		c.missing[i].ID = store.ID
+	if i := e.indexOfGoneNode(store); i >= 0 && e.missing[i].ID == 0 {
+		e.missing[i].ID = store.ID
 	} else {
-		c.missing = append(c.missing, store)
+		e.missing = append(e.missing, store)
 	}
 }

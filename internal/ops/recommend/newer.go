@@ -23,12 +23,12 @@ func (c *recommender) findUnsupported() problem.Problem {
 // adoptUnsupported takes over the verdict of a dry run that has failed at records or log entries
 // of a newer TiKV. Only the planner can tell them from damage, so each store alone has called these
 // records bad. adoptUnsupported returns false if err is no such verdict.
-func (c *recommender) adoptUnsupported(err error) bool {
+func (e *examiner) adoptUnsupported(err error) bool {
 	noPlan, ok := errors.AsType[*repair.NoPlanError](err)
 	if !ok || !slices.ContainsFunc(noPlan.Problems, hasType[*problem.UnsupportedFormat]) {
 		return false
 	}
-	for _, s := range c.Stores {
+	for _, s := range e.Stores {
 		s.DropRecordsOfNewerTypes()
 		for _, p := range noPlan.Problems {
 			if p, ok := p.(*problem.UnsupportedFormat); ok && p.Store == s.StoreID {
@@ -37,7 +37,7 @@ func (c *recommender) adoptUnsupported(err error) bool {
 		}
 		problem.Sort(s.Problems)
 	}
-	c.recovery, c.mending = nil, nil
+	e.recovery, e.mending = nil, nil
 	return true
 }
 

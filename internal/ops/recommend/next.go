@@ -11,10 +11,9 @@ import (
 // This file chooses the one piece of advice with which check ends. It decides by the problems, and
 // by silent dry runs of the repairs that might help. c.recovery is that of recover; nil if there
 // was none.
-//
-// In hint.Say, backquotes enclose a command, and %D stands for directories.
 
-// next returns what to do about all directories.
+// next returns what to do about all directories. If that is to recover them, the action has only
+// its Kind: nextRecovery has the rest, which may need a survey first.
 func (c *recommender) next() NextAction { return c.unshareFirst(c.chooseNext()) }
 
 // chooseNext returns the step of the first rule that has an answer: an unfinished repair, an
@@ -26,7 +25,8 @@ func (c *recommender) chooseNext() NextAction {
 	case c.LastRepair.Mixed(): // that also explains why the stores differ
 		return AfterRepair(c.LastRepair).covering(coversAll)
 	case c.findUnsupported() != nil: // any repair might delete what the tool cannot read
-		return NextAction{Reason: problem.Advice(c.findUnsupported()), covers: coversAll}
+		return NextAction{Kind: ByHand, Reason: problem.Advice(c.findUnsupported()),
+			covers: coversAll}
 	case c.hasUncheckedData():
 		// A directory could not be checked. Suggest nothing: a repair of the other stores would
 		// take that store for lost.
@@ -40,7 +40,7 @@ func (c *recommender) chooseNext() NextAction {
 	// The cluster may have parts that check has not seen, such as another TidbCluster. Their
 	// servers look missing, but may be sound. So suggest no repair that would give them up.
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
-		return c.thenEndHold(NextAction{Reason: next, covers: isCuredByRecover})
+		return c.thenEndHold(NextAction{Kind: ByHand, Reason: next, covers: isCuredByRecover})
 	}
 	for _, rule := range []func() NextAction{c.nextWithoutData, c.nextForPending,
 		c.nextForAdmission, c.nextForPD, c.nextWhileRunning} {
@@ -49,12 +49,7 @@ func (c *recommender) chooseNext() NextAction {
 		}
 	}
 	if c.needsRecover() {
-		c.weighBySurvey()
-		obstacle := c.findOnlineObstacle()
-		if obstacle == noObstacle {
-			return c.nextOnlineRecovery()
-		}
-		return c.nextRecover().given(c.explainOnlineObstacle(obstacle))
+		return NextAction{Kind: Recover}
 	}
 	if c.setup.otherStores != nil {
 		return c.nextWithoutOtherStores()
@@ -68,6 +63,15 @@ func (c *recommender) chooseNext() NextAction {
 		return NextAction{}
 	}
 	return c.nextWithoutRecover(errors)
+}
+
+// nextRecovery returns PD's online recovery if that can do the job, and otherwise recover.
+func (c *recommender) nextRecovery() NextAction {
+	obstacle := c.findOnlineObstacle()
+	if obstacle == noObstacle {
+		return c.nextOnlineRecovery()
+	}
+	return c.nextRecover().given(c.explainOnlineObstacle(obstacle))
 }
 
 // nextForPD returns the step for the errors of PD. It does not exist if there is none. PD comes

@@ -14,31 +14,31 @@ import (
 // Each repair needs a store with data. The usual advice for an empty or a new store is to give up
 // the old one, and would leave no region if it were given for all.
 
-// findNoData sets and reports c.noData, if check has looked at a cluster, and has found only empty
+// findNoData sets and reports e.noData, if check has looked at a cluster, and has found only empty
 // directories and new stores.
-func (c *recommender) findNoData() {
-	if c.isNarrowCheck() || c.hasUncheckedData() || c.checksOnlySomeNodes() ||
-		slices.ContainsFunc(c.Stores, mayHaveData) {
+func (e *examiner) findNoData() {
+	if e.isNarrowCheck() || e.hasUncheckedData() || e.checksOnlySomeNodes() ||
+		slices.ContainsFunc(e.Stores, mayHaveData) {
 		return
 	}
-	c.joinPD()
-	empty, allChecked := c.countEmptyStores()
+	e.joinPD()
+	empty, allChecked := e.countEmptyStores()
 	// One new disk is a common case, and says nothing about the stores that were not given.
-	isAboutOneStore := empty == 1 && !allChecked && c.Nodes.Cluster == nil
+	isAboutOneStore := empty == 1 && !allChecked && e.Nodes.Cluster == nil
 	if empty == 0 || isAboutOneStore {
 		return
 	}
-	c.noData = &problem.NoData{AllChecked: allChecked}
-	if !c.compared {
-		c.compareDirs()
+	e.noData = &problem.NoData{AllChecked: allChecked}
+	if !e.compared {
+		e.compareDirs()
 	}
-	for i, p := range c.crossCheck.Problems {
+	for i, p := range e.crossCheck.Problems {
 		if hasType[*problem.NewStore](p) {
-			c.crossCheck.Problems[i] =
-				problem.WithNext([]problem.Problem{p}, problem.Advice(c.noData))[0]
+			e.crossCheck.Problems[i] =
+				problem.WithNext([]problem.Problem{p}, problem.Advice(e.noData))[0]
 		}
 	}
-	c.crossCheck.Add(c.noData)
+	e.crossCheck.Add(e.noData)
 }
 
 // mayHaveData is false for an intact store without a trace of a region. One that has lost its
@@ -78,7 +78,7 @@ func (c *recommender) leavesOutAllStores() bool {
 func (c *recommender) nextWithoutData() NextAction {
 	switch {
 	case c.leavesOutAllStores():
-		return do(Other, "check the stores, too. To check only PD, pass pd as the argument "+
+		return do(Check, "check the stores, too. To check only PD, pass pd as the argument "+
 			"instead of --without", c.Nodes.Cluster.Command("check"))
 	case c.noData == nil:
 		return NextAction{}
@@ -88,6 +88,6 @@ func (c *recommender) nextWithoutData() NextAction {
 		unchecked = hint.Words("if the cluster has other stores, check those, too")
 	}
 	// The errors of this PD need no cure either, because a new cluster needs a new PD.
-	return NextAction{Conditions: unchecked, Reason: problem.Advice(c.noData),
+	return NextAction{Kind: ByHand, Conditions: unchecked, Reason: problem.Advice(c.noData),
 		covers: func(problem.Problem) bool { return true }}
 }

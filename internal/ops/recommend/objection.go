@@ -19,7 +19,7 @@ type Objection struct {
 	OfEntireCluster []string
 }
 
-// findObjection must run before addSetupProblems. next is the step that check recommends.
+// findObjection returns what speaks against a start. next is the step that check recommends.
 func (c *recommender) findObjection(next NextAction) (o Objection) {
 	add := func(names *[]string, p problem.Problem) {
 		if !slices.Contains(*names, p.Name()) && !c.hasRepairAccepted(p) {

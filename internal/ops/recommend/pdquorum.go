@@ -78,11 +78,11 @@ func (c *recommender) nextForPDMajority() NextAction {
 		humanize.Plural(c.pdSummary.Voters-c.pdSummary.Given, "PD member", "PD members"),
 		strings.Join(c.pdSummary.Lost, ", "))
 	if len(c.Stores) == 0 {
-		return do(Other, "if they are permanently lost, add the directories of all stores, and "+
+		return do(Check, "if they are permanently lost, add the directories of all stores, and "+
 			"check again", nil).given(missing)
 	}
 	steps := c.command("inspect", hint.Args("--pd-steps"), slices.Concat(c.PDDirs, c.usableDirs()))
-	return do(Other, "ONLY if those members are permanently lost, restore PD's majority with "+
+	return do(RestorePD, "ONLY if those members are permanently lost, restore PD's majority with "+
 		"these steps", steps).given(missing, hint.Words(c.describeSoundStores()))
 }
 

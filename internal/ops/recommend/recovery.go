@@ -26,7 +26,7 @@ type recovery struct {
 	seemsIntact bool
 	// planWithoutRewind is the plan of the choice without a rewind; nil if there is none.
 	planWithoutRewind *plan.Plan
-	// survey takes its place if weighBySurvey has succeeded.
+	// survey takes its place if withSurvey has succeeded.
 	survey *plan.Plan
 	// Choice is the advised one. others are shown before it.
 	choice.Choice
@@ -44,38 +44,40 @@ func lacksRaftDir(s *check.CheckResult) bool {
 }
 
 // findRecoverCommand returns the recover to suggest, and the other choices. On the way, it may move
-// directories from c.usable to c.unusable, and change c.missing.
-func (c *recommender) findRecoverCommand() *recovery {
-	r := c.newRecovery()
-	quick := r.seemsIntact || c.Quick && !c.StoppedEarly
+// directories from e.usable to e.unusable, and change e.missing.
+func (e *examiner) findRecoverCommand() *recovery {
+	r := e.newRecovery()
+	quick := r.seemsIntact || e.Quick && !e.StoppedEarly
 	dryRun := func(flags choice.RecoverFlags) choice.DryRun {
-		out := c.planner.Plan(c.listMissingIDs(), flags)
-		c.countCheckpoints(out.Plan)
+		out := e.planner.Plan(e.listMissingIDs(), flags)
+		e.countCheckpoints(out.Plan)
 		r.seemsIntact = r.seemsIntact && !out.MetDamage
 		return out
 	}
-	for again := true; again; again = r.Fails() && c.workAround(r, r.Err) {
-		c.correctMissing(c.planner.Examine(c.recoverArgs(r, quick)))
+	for again := true; again; again = r.Fails() && e.workAround(r, r.Err) {
+		e.correctMissing(e.planner.Examine(e.recoverArgs(r, quick)))
 		r.DryRun = dryRun(choice.RecoverFlags{Kind: choice.KeepAll})
 	}
 	r.planWithoutRewind = r.Plan
 	r.choose(choice.Decide(choice.Facts{Plain: r.DryRun,
-		Repaired: c.LastRepair.Phase == undo.InService || c.awaitsResume()}, dryRun))
+		Repaired: e.LastRepair.Phase == undo.InService || e.awaitsResume()}, dryRun))
 	return r
 }
 
-// weighBySurvey chooses for or against a rewind, if no dry run has got as far as a plan. That
-// reads the raft logs, so it waits until recover is known to be the next step.
-func (c *recommender) weighBySurvey() {
-	r := c.recovery
+// withSurvey returns a copy of the recommender. If no dry run has got as far as a plan, a survey
+// chooses for or against a rewind in that copy.
+func (e *examiner) withSurvey() *recommender {
+	surveyed, r := e.recommender, *e.recovery
 	if r.planWithoutRewind != nil || !r.IsOutcomeUnknown() {
-		return
+		return &surveyed
 	}
 	const quick = true
-	r.survey = c.planner.Survey(c.recoverArgs(r, quick))
-	c.countCheckpoints(r.survey)
-	mayBeUnsynced := c.HasRunningStore() && !c.noQuorum
+	r.survey = e.planner.Survey(e.recoverArgs(&r, quick))
+	e.countCheckpoints(r.survey)
+	mayBeUnsynced := e.HasRunningStore() && !e.noQuorum
 	r.choose(choice.DecideBySurvey(r.DryRun, r.survey, mayBeUnsynced))
+	surveyed.recovery = &r
+	return &surveyed
 }
 
 // choose sets the advised choice, which is the last of all, and the others.
@@ -92,11 +94,11 @@ func (r *recovery) rewinds() bool { return r.Kind != choice.KeepAll }
 
 // countCheckpoints extends the period in which commits may be missing to the last checkpoint in a
 // running PD. The planner gets only the files of a stopped one. p may be nil.
-func (c *recommender) countCheckpoints(p *plan.Plan) {
-	if p == nil || p.Verdict() == nil || !c.Nodes.Live.hasRunningPD() {
+func (e *examiner) countCheckpoints(p *plan.Plan) {
+	if p == nil || p.Verdict() == nil || !e.Nodes.Live.hasRunningPD() {
 		return
 	}
-	o, checkpoint := p.Verdict().Outage, c.pdSummary.LastCheckpoint()
+	o, checkpoint := p.Verdict().Outage, e.pdSummary.LastCheckpoint()
 	if o != nil && o.WorkedUntil != 0 && o.WorkedUntil < checkpoint {
 		o.WorkedUntil, o.WorkedUntilTime = checkpoint, checkpoint.RFC3339()
 	}

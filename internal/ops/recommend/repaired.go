@@ -63,17 +63,17 @@ func (r Repair) Next() NextAction {
 	case r.Cluster.AwaitsEndOfHold() && !r.AwaitsResume() && !r.AwaitsRecover():
 		return r.nextDuringHold()
 	case r.Stopped:
-		return do(Other, "all stores are stopped. Find out whether they can start",
+		return do(Check, "all stores are stopped. Find out whether they can start",
 			r.command("check"))
 	// On Kubernetes, a repair begins with a hold. Without one, no repair has begun on the unreached
 	// stores either.
 	case r.Cluster.Capabilities().HoldsServers && r.Phase == undo.Untouched && r.NotReached != nil:
-		return do(Other, findNeed, r.Cluster.Command("check"))
+		return do(Check, findNeed, r.Cluster.Command("check"))
 	case len(r.Marked) > 0:
-		return do(Other, "TiKV does not start while "+engine.PanicMark+" exists. Read its log, "+
+		return do(Check, "TiKV does not start while "+engine.PanicMark+" exists. Read its log, "+
 			"and look for damage", hint.Say("`check %D`", r.Marked))
 	case r.HasUnreadDir:
-		return do(Other, "make all directories readable, and then read the state again",
+		return do(Check, "make all directories readable, and then read the state again",
 			r.command("status"))
 	}
 	return r.nextOfPhase()
@@ -88,7 +88,7 @@ func (r Repair) kindIfMixed() Kind {
 	if r.Mixed() {
 		return FinishRepair
 	}
-	return Other
+	return Check
 }
 
 // nextIfMixed says to finish the repair if a command can do that, and otherwise to undo it.
@@ -123,7 +123,7 @@ func (r Repair) nextDuringHold() NextAction {
 		return do(Resume, "the servers are stopped, so you can try another repair. Or start them "+
 			"as they are", start.Command)
 	}
-	next := do(Other, "a repair has stopped the servers, and has changed no store. Find out what "+
+	next := do(Check, "a repair has stopped the servers, and has changed no store. Find out what "+
 		"is wrong", r.Cluster.Command("check"))
 	if scope := r.Cluster.State().Scope; !scope.Whole {
 		next.Command = hint.Say("`check %D`", scope.Nodes.Dirs())
@@ -145,7 +145,7 @@ func (r Repair) nextOfPhase() NextAction {
 	case r.Phase == undo.Undone:
 		return do(FinishRepair, r.describeOthersToUndo(), r.Undo)
 	case r.Phase == undo.InService && r.LossSummary.ForbidsTiDB():
-		return do(Other, "export the rows. TiDB must never start on this cluster", nil)
+		return do(ByHand, "export the rows. TiDB must never start on this cluster", nil)
 	case r.Phase == undo.InService:
 		return do(CloseRepair, "undo is no longer possible, because TiKV has run. When you have "+
 			"checked your data, "+r.describeDiscard(), r.discardCommand())
@@ -155,12 +155,12 @@ func (r Repair) nextOfPhase() NextAction {
 	case r.RepairID != "":
 		return do(CloseRepair, "delete the remaining undo files", r.discardCommand())
 	}
-	return do(Other, findNeed, r.command("check"))
+	return do(Check, findNeed, r.command("check"))
 }
 
 // nextIfDone says how to get from a finished repair back to service.
 func (r Repair) nextIfDone() NextAction {
-	next := do(Other, "find out whether you can "+r.describeStart(), r.command("check"))
+	next := do(Check, "find out whether you can "+r.describeStart(), r.command("check"))
 	switch {
 	case r.AwaitsRecover():
 		return do(Recover, "do not start TiKV yet. Repair all stores together, with the "+
@@ -184,7 +184,7 @@ func (r Repair) nextIfDone() NextAction {
 // may have changed PD meanwhile.
 func (r Repair) nextIfUndone() NextAction {
 	v, check := r.Undone, hint.Say("`check %D`", r.AllDirs())
-	next := do(Other, "before you start a server", check)
+	next := do(Check, "before you start a server", check)
 	switch {
 	case v == nil:
 	case v.AllowsStart():
@@ -192,10 +192,10 @@ func (r Repair) nextIfUndone() NextAction {
 	// undo has not looked at the stores that the repair had declared lost. They may be back.
 	case v.omitsNodes && !v.NeedsPreparation() && len(slices.DeleteFunc(v.Obstacles(),
 		isAboutMissing)) == 0:
-		next = do(Other, "if the lost stores are back, start the cluster", nil).
+		next = do(Check, "if the lost stores are back, start the cluster", nil).
 			or(hint.Say("if they are still lost: %s", check))
-	case v.Next.Kind != Other:
-		next = do(Other, v.warnAgainstStart(), check)
+	case v.Next.Kind.isDefinite():
+		next = do(Check, v.warnAgainstStart(), check)
 		next.ForbidsStart = true
 	}
 	return next.or(hint.Say("optional: to free disk space, delete the undo files: %s",

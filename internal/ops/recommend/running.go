@@ -28,7 +28,7 @@ func (c *recommender) nextWhileRunning() NextAction {
 	isRestHealthy := len(down) == 0 && len(c.missing) == 0 && !c.hasLostPDQuorum()
 	switch {
 	case len(damaged) == 1 && isRestHealthy:
-		return do(Other, "the other stores run, so this one can be repaired alone. For the command",
+		return do(Check, "the other stores run, so this one can be repaired alone. For the command",
 			c.command("check", nil, damaged)).covering(isCuredByRecover)
 	case len(damaged) > 0: // a damaged store together with any other fault needs recover
 		return NextAction{}
@@ -61,7 +61,7 @@ func (c *recommender) nextWiderCheck() NextAction {
 	if len(c.errors()) > 0 || !c.checksOnlySomeNodes() {
 		return NextAction{}
 	}
-	return do(Other, "if the cluster does not serve, check all its stores", c.checkOfAll()).
+	return do(Check, "if the cluster does not serve, check all its stores", c.checkOfAll()).
 		or(hint.Say("to read the files of a running store: %s",
 			c.command("check", hint.Args("--checksums"), c.StoreDirs)))
 }
@@ -96,16 +96,15 @@ func (c *recommender) nextIfUndamaged(down []string) NextAction {
 	}
 	// check cannot tell whether the cluster serves. Stores from snapshots of different moments also
 	// look like this: none has an error, and only some start. So the operator must decide.
-	next := do(Other, "ONLY if it does not, or if its volumes come from snapshots, stop and "+
-		"repair it. That may delete the last seconds", c.commandOf(c.recovery.Choice))
-	next.offersResume = true
+	next := do(RecoverUntried, "ONLY if it does not, or if its volumes come from snapshots, stop "+
+		"and repair it. That may delete the last seconds", c.commandOf(c.recovery.Choice))
 	return c.thenEndHold(next.given(notes, hint.Words("if the cluster serves, it needs no repair")))
 }
 
 // guessRecoverCommand guesses which recover command to suggest while stores run. Normally check
 // finds the flags by a dry run, but that needs stopped stores. The guess has a rewind, which
 // intact stores with a quorum need only if they are snapshots. In any other case,
-// weighBySurvey decides again.
+// withSurvey decides again.
 func (c *recommender) guessRecoverCommand() *recovery {
 	r := c.newRecovery()
 	r.Kind, r.DryRun = choice.Consistent, choice.UnknownOutcome()

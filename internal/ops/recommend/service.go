@@ -25,22 +25,21 @@ func (c *recommender) nextForPending() (next NextAction) {
 	return next
 }
 
-// addServiceProblems reports the Pending pods, missing replicas, and a missing TiDB.
-func (c *recommender) addServiceProblems() {
+// listServiceProblems returns the Pending pods, missing replicas, and a missing TiDB.
+func (c *recommender) listServiceProblems() (found []problem.Problem) {
 	if c.Nodes.Live == nil {
-		return
+		return nil
 	}
 	for _, p := range c.Nodes.Live.Pending {
-		c.crossCheck.Add(p)
+		found = append(found, p)
 	}
 	if short := c.Nodes.Live.Shortfall; short.Regions > 0 {
-		c.crossCheck.Add(&problem.RelaxedReplicas{Effects: short.String()})
-	} else if c.Nodes.Live.ShortfallErr != nil {
-		c.crossCheck.NotChecked = append(c.crossCheck.NotChecked, "whether replicas are missing")
+		found = append(found, &problem.RelaxedReplicas{Effects: short.String()})
 	}
 	if c.lacksSQL() {
-		c.crossCheck.Add(new(problem.NoSQL))
+		found = append(found, new(problem.NoSQL))
 	}
+	return found
 }
 
 // lacksSQL tells whether TiKV serves without a TiDB.

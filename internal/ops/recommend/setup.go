@@ -16,7 +16,7 @@ import (
 
 // Sound stores are not enough for a start: the release, the configuration and the members of PD
 // must fit them. This file finds the problems of that setup. No repair of the stores cures them, so
-// they stay apart from the other problems until check has chosen its next step.
+// only the output has them among the other problems.
 
 // setupFindings are the problems of the setup.
 type setupFindings struct {
@@ -38,32 +38,21 @@ func (s setupFindings) all() []problem.Problem {
 
 // takeSetupProblems moves the problems of the setup out of the result of a store. With --for, they
 // are the answer itself, and stay.
-func (c *recommender) takeSetupProblems(r *check.CheckResult) {
-	if c.isNarrowCheck() {
+func (e *examiner) takeSetupProblems(r *check.CheckResult) {
+	if e.isNarrowCheck() {
 		return
 	}
-	if c.setup.ofStores == nil {
-		c.setup.ofStores = map[string][]problem.Problem{}
+	if e.setup.ofStores == nil {
+		e.setup.ofStores = map[string][]problem.Problem{}
 	}
 	r.Problems = slices.DeleteFunc(r.Problems, func(p problem.Problem) bool {
 		isOfSetup := hasType[*problem.RefusedSetting](p) || hasType[*problem.UnknownFormat](p) ||
 			hasType[*problem.DiskFull](p)
 		if isOfSetup {
-			c.setup.ofStores[r.Dir] = append(c.setup.ofStores[r.Dir], p)
+			e.setup.ofStores[r.Dir] = append(e.setup.ofStores[r.Dir], p)
 		}
 		return isOfSetup
 	})
-}
-
-// addSetupProblems gives the problems of the setup to the output.
-func (c *recommender) addSetupProblems() {
-	for _, s := range c.Stores {
-		s.Problems = append(s.Problems, c.setup.ofStores[s.Dir]...)
-		problem.Sort(s.Problems)
-	}
-	for _, p := range slices.Concat(c.setup.ofCluster, c.admission.Problems) {
-		c.crossCheck.Add(p)
-	}
 }
 
 // clusterOfAllStores returns the cluster id on which all stores agree; 0 if they do not.
@@ -79,29 +68,29 @@ func (c *recommender) clusterOfAllStores() (id uint64) {
 // setOtherPDsAside lets check go on without the members that belong to another cluster than all
 // stores, and returns the rest. It does so if another given member fits the stores. A deployment
 // can also replace a new PD, but only such a one.
-func (c *recommender) setOtherPDsAside(members []*check.PDResult) []*check.PDResult {
-	id := c.clusterOfAllStores()
+func (e *examiner) setOtherPDsAside(members []*check.PDResult) []*check.PDResult {
+	id := e.clusterOfAllStores()
 	var fitting []string
 	for _, m := range members {
 		if m.ClusterID == id {
 			fitting = append(fitting, m.Dir)
 		}
 	}
-	if id == 0 || c.isNarrowCheck() {
+	if id == 0 || e.isNarrowCheck() {
 		return members
 	}
 	return slices.DeleteFunc(members, func(m *check.PDResult) bool {
 		var p problem.Problem
 		switch {
 		case m.ClusterID == id || m.ClusterID == 0:
-		case m.IsNew() && (fitting != nil || c.hasDeployment()):
+		case m.IsNew() && (fitting != nil || e.hasDeployment()):
 			p = &problem.PDNew{Dir: m.Dir, ClusterID: id, Old: fitting}
-		case fitting != nil && !c.hasDeployment():
+		case fitting != nil && !e.hasDeployment():
 			p = &problem.ClusterMix{Clusters: []problem.ClusterDirs{{ClusterID: id, Dirs: fitting},
 				{ClusterID: m.ClusterID, Dirs: []string{m.Dir}}}}
 		}
 		if p != nil {
-			c.setPDAside(m.Dir, p)
+			e.setPDAside(m.Dir, p)
 		}
 		return p != nil
 	})
@@ -109,14 +98,14 @@ func (c *recommender) setOtherPDsAside(members []*check.PDResult) []*check.PDRes
 
 // setPDAside takes a directory of PD out of the suggested commands. In a deployment, its node then
 // counts like an empty one.
-func (c *recommender) setPDAside(dir string, why problem.Problem) {
+func (e *examiner) setPDAside(dir string, why problem.Problem) {
 	without := func(dirs []string) []string { // the lists belong to the caller
 		return slices.DeleteFunc(slices.Clone(dirs), func(d string) bool { return d == dir })
 	}
-	c.setup.otherPDs = append(c.setup.otherPDs, dir)
-	c.setup.ofCluster = append(c.setup.ofCluster, why)
-	c.PDDirs = without(c.PDDirs)
-	if d := &c.Nodes; d.Cluster != nil {
+	e.setup.otherPDs = append(e.setup.otherPDs, dir)
+	e.setup.ofCluster = append(e.setup.ofCluster, why)
+	e.PDDirs = without(e.PDDirs)
+	if d := &e.Nodes; d.Cluster != nil {
 		ids := d.Cluster.Nodes.Named(dir).IDs()
 		d.PDs, d.Gone.Members = without(d.PDs), d.Gone.Members+len(ids)
 		d.Gone.Others = slices.Concat(d.Gone.Others, ids)
@@ -125,28 +114,28 @@ func (c *recommender) setPDAside(dir string, why problem.Problem) {
 }
 
 // compareWithDeployment compares PD's members and its version with the deployment.
-func (c *recommender) compareWithDeployment() {
-	t := c.Nodes.Cluster
-	if t == nil || c.isNarrowCheck() {
+func (e *examiner) compareWithDeployment() {
+	t := e.Nodes.Cluster
+	if t == nil || e.isNarrowCheck() {
 		return
 	}
 	if p := t.FindNewerRelease(); p != nil {
 		p.OnlyReads = true
-		c.setup.ofCluster = append(c.setup.ofCluster, p)
+		e.setup.ofCluster = append(e.setup.ofCluster, p)
 	}
-	if !t.IsEntire() || c.pdSummary == nil {
+	if !t.IsEntire() || e.pdSummary == nil {
 		return
 	}
-	c.setup.steps = t.InstallSteps()
-	c.compareReleases()
-	c.setup.members = t.CompareMembers(c.pdSummary, t.Nodes.Named(c.setup.otherPDs...))
-	c.setup.ofCluster = append(c.setup.ofCluster, c.setup.members.Problems...)
-	c.setup.steps = append(c.setup.steps, t.MemberSteps(c.setup.members)...)
+	e.setup.steps = t.InstallSteps()
+	e.compareReleases()
+	e.setup.members = t.CompareMembers(e.pdSummary, t.Nodes.Named(e.setup.otherPDs...))
+	e.setup.ofCluster = append(e.setup.ofCluster, e.setup.members.Problems...)
+	e.setup.steps = append(e.setup.steps, t.MemberSteps(e.setup.members)...)
 }
 
 // compareReleases finds the stopped stores whose release PD would refuse.
-func (c *recommender) compareReleases() {
-	t, demanded := c.Nodes.Cluster, c.pdSummary.ClusterVersion
+func (e *examiner) compareReleases() {
+	t, demanded := e.Nodes.Cluster, e.pdSummary.ClusterVersion
 	p := &problem.ClusterVersion{Cluster: demanded}
 	var refused deploy.Nodes
 	for _, n := range t.Remaining(deploy.TiKV).Without(t.State().Running) {
@@ -157,8 +146,8 @@ func (c *recommender) compareReleases() {
 	}
 	if len(refused) > 0 {
 		p.Nodes = t.Names(refused)
-		c.setup.ofCluster = append(c.setup.ofCluster, p)
-		c.setup.steps = append(c.setup.steps, t.Upgrade(refused, "v"+demanded))
+		e.setup.ofCluster = append(e.setup.ofCluster, p)
+		e.setup.steps = append(e.setup.steps, t.Upgrade(refused, "v"+demanded))
 	}
 }
 

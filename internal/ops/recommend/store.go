@@ -52,29 +52,29 @@ func isRaftMissing(p problem.Problem) bool {
 // is mend. If mend solves no error, a store that is the entire cluster gets recover. Any other
 // store gets tombstone for the regions that keep TiKV from starting. diagnoseStore fails only if it
 // is interrupted.
-func (c *recommender) diagnoseStore() (err error) {
-	s := c.Stores[0]
+func (e *examiner) diagnoseStore() (err error) {
+	s := e.Stores[0]
 	switch {
 	// Plan nothing if there is no error, or if another step comes first: to copy a failing
 	// disk, to finish a repair, or to stop TiKV.
-	case c.HasBadSectors || c.LastRepair.Mixed() || s.Running || len(c.errors()) == 0:
-	case c.findUnsupported() != nil || c.hasUncheckedData():
+	case e.HasBadSectors || e.LastRepair.Mixed() || s.Running || len(e.errors()) == 0:
+	case e.findUnsupported() != nil || e.hasUncheckedData():
 	case mendKindOf(s) != needsNoMend:
-		c.mending, err = c.findMendCommand()
-		if err != nil || c.adoptUnsupported(c.mending.Err) {
+		e.mending, err = e.findMendCommand()
+		if err != nil || e.adoptUnsupported(e.mending.Err) {
 			return err
 		}
-		c.dropGarbage(c.mending.Plan)
-		if len(c.errors()) == 0 {
-			c.mending = nil
+		e.dropGarbage(e.mending.Plan)
+		if len(e.errors()) == 0 {
+			e.mending = nil
 		}
-	case !s.HasOtherReplicas() && !c.checksOnlySomeNodes(): // the store is the entire cluster
-		err = c.diagnose() // plans recover
-	case len(findStuckRegions(c.errors())) > 0:
-		regions := findStuckRegions(c.errors())
-		c.deletion = &tombstoneCommand{regions, c.planner.Tombstone(regions)}
-		if errs.IsInterrupted(c.deletion.Err) {
-			return c.deletion.Err
+	case !s.HasOtherReplicas() && !e.checksOnlySomeNodes(): // the store is the entire cluster
+		err = e.diagnose() // plans recover
+	case len(findStuckRegions(e.errors())) > 0:
+		regions := findStuckRegions(e.errors())
+		e.deletion = &tombstoneCommand{regions, e.planner.Tombstone(regions)}
+		if errs.IsInterrupted(e.deletion.Err) {
+			return e.deletion.Err
 		}
 	}
 	return err
@@ -90,15 +90,14 @@ func (c *recommender) nextIfOthersAreDown(errors []problem.Problem) NextAction {
 	if !needsOthers || !c.hasDeployment() || !c.Stores[0].HasOtherReplicas() {
 		return NextAction{}
 	}
-	down := c.planner.FindStoppedOthers()
+	down := c.findStoppedOthers()
 	if len(down) == 0 {
 		return NextAction{}
 	}
-	return do(Other, "TiKV does not run on "+SomeDirs(down)+" either, so do not repair this store "+
+	return do(Check, "TiKV does not run on "+SomeDirs(down)+" either, so do not repair this store "+
 		"alone. Check all stores, for the command that repairs them", c.checkOfAll()).
 		covering(func(p problem.Problem) bool {
-			return isCuredByRecover(p) ||
-				isCuredByTombstone(p)
+			return isCuredByRecover(p) || isCuredByTombstone(p)
 		})
 }
 
@@ -233,19 +232,19 @@ type mendCommand struct {
 // findMendCommand finds the flags with which mend repairs the only store of a check. If mend needs
 // to know the state of the other replicas, it assumes that they are intact. It fails only if it is
 // interrupted.
-func (c *recommender) findMendCommand() (*mendCommand, error) {
+func (e *examiner) findMendCommand() (*mendCommand, error) {
 	// If no file is damaged, but single records are broken, mend needs --key all (Mend.Records).
-	kind := mendKindOf(c.Stores[0])
+	kind := mendKindOf(e.Stores[0])
 	m := &mendCommand{Mend: plan.Mend{Records: kind == needsRecordMend},
-		raftLost: lacksRaftDir(c.Stores[0])}
-	m.DryRun = c.planner.Mend(m.Mend, m.raftLost)
+		raftLost: lacksRaftDir(e.Stores[0])}
+	m.DryRun = e.planner.Mend(m.Mend, m.raftLost)
 	// If the dry run takes too long, assume that a store with other replicas needs them.
-	needsOthers := m.IsOutcomeUnknown() && c.Stores[0].HasOtherReplicas() ||
+	needsOthers := m.IsOutcomeUnknown() && e.Stores[0].HasOtherReplicas() ||
 		slices.ContainsFunc(m.Refusals,
 			func(p problem.Record) bool { return p.Name == new(problem.OtherReplicas).Name() })
 	if needsOthers && !errs.IsInterrupted(m.Err) {
 		m.Others = plan.OthersWhole
-		m.DryRun = c.planner.Mend(m.Mend, m.raftLost)
+		m.DryRun = e.planner.Mend(m.Mend, m.raftLost)
 	}
 	if errs.IsInterrupted(m.Err) {
 		return nil, m.Err

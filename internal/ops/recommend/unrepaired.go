@@ -16,20 +16,20 @@ import (
 // a store must not start: it has the commits that a rewind has deleted, or the old peers.
 
 // findUnrepaired returns the problem of such stores; nil if there are none.
-func (c *recommender) findUnrepaired() *problem.StoresUnfit {
-	want := c.findWantedRepair()
-	if want.ID == "" || c.isNarrowCheck() || c.LastRepair.Mixed() {
+func (e *examiner) findUnrepaired() *problem.StoresUnfit {
+	want := e.findWantedRepair()
+	if want.ID == "" || e.isNarrowCheck() || e.LastRepair.Mixed() {
 		return nil
 	}
-	p := &problem.StoresUnfit{RepairID: want.ID, Dirs: c.StoreDirs}
-	for _, s := range c.Stores {
+	p := &problem.StoresUnfit{RepairID: want.ID, Dirs: e.StoreDirs}
+	for _, s := range e.Stores {
 		if slices.Contains(want.Stores, s.StoreID) &&
 			(want.ClusterID == 0 || want.ClusterID == s.ClusterID) &&
-			!slices.Contains(c.LastRepair.Holders[want.ID], s.Dir) {
+			!slices.Contains(e.LastRepair.Holders[want.ID], s.Dir) {
 			p.Unrepaired = append(p.Unrepaired, s.Dir)
 		}
 	}
-	if p.Unrepaired == nil || c.wouldRepeatChangeNothing(want.ID) {
+	if p.Unrepaired == nil || e.wouldRepeatChangeNothing(want.ID) {
 		return nil
 	}
 	return p
@@ -52,20 +52,20 @@ func (c *recommender) findWantedRepair() resume.Repair {
 
 // wouldRepeatChangeNothing tells whether raft can bring the unrepaired stores up to date by itself.
 // That is never so after a rewind.
-func (c *recommender) wouldRepeatChangeNothing(repairID string) bool {
-	last := c.LastRepair.Coverage
+func (e *examiner) wouldRepeatChangeNothing(repairID string) bool {
+	last := e.LastRepair.Coverage
 	if last.RepairID != repairID || last.ToTS != 0 || last.UndoFirst != nil ||
-		c.HasRunningStore() || c.hasUncheckedData() {
+		e.HasRunningStore() || e.hasUncheckedData() {
 		return false
 	}
 	// Without PD's safe point, the garbage of a replica can look like a difference.
-	withPD := *c
+	withPD := *e
 	withPD.joinPD()
 	// The quick dry run mostly decides. But the repair may have cured damage in old SSTs.
 	for _, quick := range []bool{true, false} {
-		c.planner.Examine(RecoverArgs{Dirs: c.StoreDirs, FailedStores: last.Failed,
+		e.planner.Examine(RecoverArgs{Dirs: e.StoreDirs, FailedStores: last.Failed,
 			PD: withPD.pdEvidence, Quick: quick})
-		r := c.planner.Plan(last.Failed, choice.RecoverFlags{Kind: choice.KeepAll})
+		r := e.planner.Plan(last.Failed, choice.RecoverFlags{Kind: choice.KeepAll})
 		hasEnded := r.Err == nil ||
 			len(r.Refusals) > 0 && !r.Fails() && !slices.ContainsFunc(r.Refusals, mayLeadToChange)
 		if !hasEnded || r.Plan == nil || r.Plan.Busy() > 0 {
@@ -83,7 +83,7 @@ func mayLeadToChange(r problem.Record) bool { return r.Name != new(problem.Times
 func (c *recommender) nextForUnrepaired() NextAction {
 	last := c.LastRepair.Coverage
 	if last.RepairID != c.unrepaired.RepairID {
-		return do(Other, "no store has that repair, so run it again. If you have given it up, "+
+		return do(Check, "no store has that repair, so run it again. If you have given it up, "+
 			"find the next step", c.command("check", nil, c.GivenDirs)).covering(isCuredByRepeat)
 	}
 	if last.UndoFirst != nil {
@@ -93,8 +93,7 @@ func (c *recommender) nextForUnrepaired() NextAction {
 	if !c.hasDeployment() {
 		reason = "stop PD and all stores, and repeat the repair"
 	}
-	next := do(Other, reason, last.Repeat).covering(isCuredByRepeat) // it has had no dry run
-	next.offersResume = true
+	next := do(RecoverUntried, reason, last.Repeat).covering(isCuredByRepeat)
 	if last.ToTS == 0 || !last.IsInService && !c.HasRunningStore() {
 		return next
 	}

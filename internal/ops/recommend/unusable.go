@@ -14,38 +14,38 @@ import (
 
 // workAround changes the command after an error of one empty or damaged store. It returns false for
 // any other error, and if no change can help.
-func (c *recommender) workAround(r *recovery, err error) (changed bool) {
+func (e *examiner) workAround(r *recovery, err error) (changed bool) {
 	isEmpty := errors.Is(err, errs.ErrNotStore)
-	i := slices.Index(c.usableDirs(), errs.StoreOf(err))
+	i := slices.Index(e.usableDirs(), errs.StoreOf(err))
 	switch {
 	case i < 0, !isEmpty && !errs.Unreadable(err):
 		return false
 	case isEmpty:
-		return c.giveUpUnlessLast(r, i, hasNoData)
-	case c.lacksClusterID(): // the operator must supply it, so giving up the store does not help
+		return e.giveUpUnlessLast(r, i, hasNoData)
+	case e.lacksClusterID(): // the operator must supply it, so giving up the store does not help
 		return false
 	}
-	store := c.usable[i]
-	return store.StoreID == 0 && r.dirWithoutID == "" && c.guessIdentity(r, store.Dir) ||
-		c.giveUpUnlessLast(r, i, cannotBeRead)
+	store := e.usable[i]
+	return store.StoreID == 0 && r.dirWithoutID == "" && e.guessIdentity(r, store.Dir) ||
+		e.giveUpUnlessLast(r, i, cannotBeRead)
 }
 
-// giveUpUnlessLast moves c.usable[i] to the unusable directories, and updates c.missing. The last
+// giveUpUnlessLast moves e.usable[i] to the unusable directories, and updates e.missing. The last
 // store cannot be given up, and gets one more try with its ids as flags.
-func (c *recommender) giveUpUnlessLast(r *recovery, i int,
+func (e *examiner) giveUpUnlessLast(r *recovery, i int,
 	why unusableCause) (changed bool) {
-	if len(c.usable) == 1 {
-		return r.setIDFlags(c.usable[i])
+	if len(e.usable) == 1 {
+		return r.setIDFlags(e.usable[i])
 	}
-	dir := c.usable[i].Dir
+	dir := e.usable[i].Dir
 	if dir == r.dirWithoutID { // the guess of its id has not helped
-		c.missing = slices.DeleteFunc(c.missing, r.isPossibleIdentity)
+		e.missing = slices.DeleteFunc(e.missing, r.isPossibleIdentity)
 		r.dirWithoutID, r.possibleIdentities = "", nil
 	}
-	c.unusable = append(c.unusable, unusableDir{dir: dir, why: why})
-	c.usable = slices.Delete(c.usable, i, i+1)
-	r.raftLost = slices.ContainsFunc(c.usable, lacksRaftDir)
-	c.findMissing()
+	e.unusable = append(e.unusable, unusableDir{dir: dir, why: why})
+	e.usable = slices.Delete(e.usable, i, i+1)
+	r.raftLost = slices.ContainsFunc(e.usable, lacksRaftDir)
+	e.findMissing()
 	return true
 }
 
@@ -75,16 +75,16 @@ func (c *recommender) lacksClusterID() bool {
 // With the candidates 4, 5 and 6, it declares 4 and 5 missing, so that recover takes dir for store
 // 6. The guess only serves the dry run: the advice has one command for each candidate. With fewer
 // than two candidates there is nothing to guess, and it returns false.
-func (c *recommender) guessIdentity(r *recovery, dir string) bool {
-	candidates := slices.DeleteFunc(c.findUnseen(), func(m MissingStore) bool {
-		return slices.ContainsFunc(c.missing, func(o MissingStore) bool { return o.ID == m.ID })
+func (e *examiner) guessIdentity(r *recovery, dir string) bool {
+	candidates := slices.DeleteFunc(e.findUnseen(), func(m MissingStore) bool {
+		return slices.ContainsFunc(e.missing, func(o MissingStore) bool { return o.ID == m.ID })
 	})
 	if len(candidates) < 2 {
 		return false
 	}
 	r.dirWithoutID, r.possibleIdentities = dir, candidates
 	for _, m := range candidates[:len(candidates)-1] {
-		c.addMissing(m)
+		e.addMissing(m)
 	}
 	return true
 }

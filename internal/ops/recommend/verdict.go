@@ -3,6 +3,7 @@
 //
 //	facts.go      the input
 //	action.go     the output
+//	examine.go    the examiner, which finds out all that the rules read
 //	cluster.go    which stores a repair can use, and which are missing
 //	nodata.go     the verdict if no store has data, or none was checked
 //	recovery.go   the flags of recover; unusable.go: bad stores; store.go: a single store
@@ -23,7 +24,6 @@
 package recommend
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -80,10 +80,11 @@ const (
 	Broken
 )
 
-// recommender is the working state of Decide, in the order in which its steps fill it.
+// recommender has the facts, and all that an examiner has found out about them. Its methods are the
+// rules, and only read: so their order cannot change their answers.
 type recommender struct {
 	Facts
-	planner Planner
+	findStoppedOthers func() []string // see Planner
 	// joined is IsCluster, from before any directory of PD was set aside.
 	joined bool
 
@@ -105,33 +106,31 @@ type recommender struct {
 
 // Decide returns the verdict on some facts, and does not change them. It fails only if a dry run
 // is interrupted.
-func Decide(f Facts, r Planner) (*Verdict, error) {
-	c := &recommender{Facts: f, planner: r, joined: f.IsCluster()}
-	c.Stores = nil
-	for _, s := range f.Stores {
-		own := *s
-		own.Problems, own.More = slices.Clone(s.Problems), maps.Clone(s.More)
-		if s.Running && f.IsBeforeStart {
-			own.Problems, own.More = nil, nil
-		}
-		c.takeSetupProblems(&own)
-		c.Stores = append(c.Stores, &own)
-	}
-	c.unrepaired = c.findUnrepaired()
-	if err := c.examine(); err != nil {
+func Decide(f Facts, p Planner) (*Verdict, error) {
+	e := newExaminer(f, p)
+	if err := e.examine(); err != nil {
 		return nil, err
 	}
-	if c.unrepaired != nil {
-		c.crossCheck.Add(c.unrepaired)
+	c := &e.recommender
+	if c.HasBadSectors { // a failing disk must be copied first, which the caller says
+		return c.verdict(NextAction{}), nil
 	}
-	c.compareWithDeployment()
-	v := &Verdict{Stores: c.Stores, Compared: c.compared, FillInDirs: c.fillInDirs,
+	next := c.next()
+	// A survey reads the raft logs, so it waits until recover is known to be the next step.
+	if next.Kind == Recover {
+		c = e.withSurvey()
+		next = c.nextRecovery()
+	}
+	return c.verdict(next), nil
+}
+
+// verdict returns the verdict that ends with an action.
+func (c *recommender) verdict(next NextAction) *Verdict {
+	shown := c.withAllProblems()
+	v := &Verdict{Stores: shown.Stores, Compared: c.compared, FillInDirs: c.fillInDirs, Next: next,
 		needsIsolation: c.needsIsolation()}
 	if t := c.Nodes.Cluster; t != nil {
 		v.omitsNodes = len(t.LeftOut.Of(deploy.TiKV)) > 0
-	}
-	if !c.HasBadSectors { // a failing disk must be copied first, which the caller says
-		v.Next = c.next()
 	}
 	v.Loss, v.Objection = c.findLoss(v.Next), c.findObjection(v.Next)
 	v.Next.ForbidsStart = len(v.Objection.Names) > 0
@@ -147,10 +146,8 @@ func Decide(f Facts, r Planner) (*Verdict, error) {
 	}
 	// Without a quorum, each way back to service leads through resume.
 	v.Next.offersResume = v.Next.offersResume || c.noQuorum
-	c.addSetupProblems()
-	c.addServiceProblems()
-	v.Dirs, v.Between, v.NotChecked = c.checkedDirs(), c.crossCheck, c.notChecked()
-	v.Grade, v.Summary = c.sumUp(v.Next)
+	v.Dirs, v.Between, v.NotChecked = shown.checkedDirs(), shown.crossCheck, shown.notChecked()
+	v.Grade, v.Summary = shown.sumUp(v.Next)
 	// A silent or empty node fails the check, even if all others are sound. A lost quorum does so
 	// only with a deployment: without one, the operator may have given only some directories.
 	v.Fails = v.Grade == Broken || c.Nodes.Gone.Class != nil ||
@@ -158,69 +155,23 @@ func Decide(f Facts, r Planner) (*Verdict, error) {
 	if v.Grade != Broken {
 		v.Rereads = c.listRereads()
 	}
-	return v, nil
+	return v
 }
 
-// examine compares the directories, and plans the repair that they may need.
-func (c *recommender) examine() error {
-	switch {
-	case len(c.Stores) == 0:
-		c.joinPD()
-		if c.hasSplitPD() {
-			c.compareDirs()
-			c.crossCheck.Add(restart.IDProblems(c.pdSummary, 0)...)
-		}
-		c.findNoData()
-		return nil
-	case len(c.GivenDirs) == 1 && !c.joined:
-		return c.diagnoseStore()
-	case c.Checksums:
-		return c.diagnose()
+// withAllProblems returns a copy for the output. It also has the problems of the setup, of PD's
+// admission and of the service. No repair cures these, so the rules do not count them as errors.
+func (c *recommender) withAllProblems() *recommender {
+	all := *c
+	all.Stores, all.crossCheck = cloneResults(c.Stores), c.crossCheck.Clone()
+	for _, s := range all.Stores {
+		s.Problems = append(s.Problems, c.setup.ofStores[s.Dir]...)
+		problem.Sort(s.Problems)
 	}
-	c.compareDirs()
-	c.findNoData()
-	if c.noData != nil {
-		return nil
+	all.crossCheck.Add(slices.Concat(c.setup.ofCluster, c.admission.Problems,
+		c.listServiceProblems())...)
+	if l := c.Nodes.Live; l != nil && l.ShortfallErr != nil && l.Shortfall.Regions == 0 {
+		all.crossCheck.NotChecked = append(all.crossCheck.NotChecked,
+			"whether replicas are missing")
 	}
-	if err := c.diagnose(); err != nil {
-		return err
-	}
-	if c.pdSummary != nil {
-		if effects := c.DescribeRelaxed(c.pdSummary); effects != "" {
-			c.crossCheck.Add(&problem.RelaxedReplicas{Effects: effects})
-		}
-	}
-	c.checkAdmission()
-	c.findStoresOlderThanGC()
-	// The planner gives up the stores that PD has removed. That is no reason for a repair while
-	// they can return.
-	if c.unfit != nil && len(c.admission.Returning) == 0 {
-		c.crossCheck.Add(c.unfit)
-	}
-	return nil
-}
-
-// compareDirs finds the problems between the stores, and between them and PD.
-func (c *recommender) compareDirs() {
-	c.compared = true
-	t := &c.crossCheck
-	*t = check.Together{More: map[string]uint64{}, NotChecked: []string{}}
-	own := c.setOtherStoresAside()
-	if c.joined {
-		*t = *check.CheckTogether(own, len(c.StoreDirs)-len(c.Stores))
-		if c.setup.otherStores != nil {
-			t.Add(check.FindClusterMix(c.Stores))
-		}
-		t.Add(c.Replicas.Problems...)
-		t.NotChecked = append(t.NotChecked, c.Replicas.NotChecked...)
-	}
-	if c.HasRunningStore() { // the stores were read at different moments
-		t.Problems = slices.DeleteFunc(t.Problems,
-			func(p problem.Problem) bool { return !isAboutMissing(p) })
-	}
-	if c.Nodes.Live.hasRunningPD() {
-		t.NotChecked = append(t.NotChecked, "the files of PD: it runs")
-	} else {
-		t.WithPD(c.setOtherPDsAside(slices.Clone(c.PD)), own)
-	}
+	return &all
 }

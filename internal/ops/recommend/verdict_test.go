@@ -180,17 +180,17 @@ func TestNextStep(t *testing.T) {
 		{"lost empty", Start, true, "/new has no data"},
 		{"noPD", Start, false, "PD was not checked.*inspect --pd-steps /s1 /s2 /s3"},
 		{"otherPD", Start, true, "the PD of these stores is in /pd: never start the one in /other"},
-		{"noPD otherPD", Other, true, "ONLY if the PD of these stores is lost.*--pd-steps /s1"},
-		{"minority", Other, false, "missing: 2 PD members"},
+		{"noPD otherPD", RestorePD, true, "ONLY if the PD of these stores is lost.*--pd-steps /s1"},
+		{"minority", RestorePD, false, "missing: 2 PD members"},
 		{"lag", Start, false, "far behind: /s3;.*start the cluster$"},
-		{"lag minority", Other, false, "far behind: /s3;.*missing: 2 PD members"},
-		{"lost lost mistyped", Other, true, "^$"},
-		{"newDisks", Other, true, "^if the disk of any store still exists.*restore a backup"},
-		{"newDisks lost empty", Other, true, "^if the disk of any store.*restore a backup"},
-		{"newDisks noPD", Other, true, "^if the cluster has other stores.*restore a backup"},
-		{"newDisks lost", Other, true, "^if the cluster has other stores.*restore a backup"},
-		{"newDisks mistyped", Other, true, "^$"},
-		{"damaged sectors", Other, true, "^$"},
+		{"lag minority", RestorePD, false, "far behind: /s3;.*missing: 2 PD members"},
+		{"lost lost mistyped", "", true, "^$"},
+		{"newDisks", ByHand, true, "^if the disk of any store still exists.*restore a backup"},
+		{"newDisks lost empty", ByHand, true, "^if the disk of any store.*restore a backup"},
+		{"newDisks noPD", ByHand, true, "^if the cluster has other stores.*restore a backup"},
+		{"newDisks lost", ByHand, true, "^if the cluster has other stores.*restore a backup"},
+		{"newDisks mistyped", "", true, "^$"},
+		{"damaged sectors", "", true, "^$"},
 		{"damaged", Recover, true, "--look-in.*recover --pd /pd /s1 /s2 /s3$"},
 		{"lost lost", Recover, false, "ONLY if.*" + plain + "$"},
 		{"lost lost otherPD", Recover, true, plain + "$"},
@@ -227,7 +227,7 @@ func TestNextStep(t *testing.T) {
 		for _, step := range v.Next.Steps {
 			says += "; " + step.What
 		}
-		if v.Next.Kind != c.kind || v.Fails != c.fails ||
+		if v.Next.Kind != c.kind || v.Fails != c.fails || v.Next.Exists() != (c.kind != "") ||
 			!regexp.MustCompile(c.says).MatchString(says) {
 			t.Errorf("%q: kind %q, fails %t: %s", c.events, v.Next.Kind, v.Fails, says)
 		}
