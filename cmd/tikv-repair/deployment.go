@@ -20,7 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/kinds"
-	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -152,45 +152,22 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 	if next := t.AdviseOn(ctx, term.ClassOf(err), err); next != nil {
 		err = advise(err, next)
 	}
-	var start hint.Message
-	steps := a.findStepsForDisabledUnits(ctx, err)
-	switch {
-	case t.LeavesServersHeld():
-		start = hint.Say("the servers stay stopped until you type: %s", t.Command("resume"))
-	case err != nil && !t.IsCheck() && len(steps) == 1 && steps[0].Kind == restart.KindStart:
-		start = hint.Words("the servers are stopped and disabled. To start the cluster as it " +
-			"is:\n    " + strings.Join(steps[0].Commands, " && "))
-	case len(steps) > 0:
+	quickCheck := func() *recommend.Verdict {
+		return a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores))
+	}
+	units := t.StepsForDisabledUnits(ctx,
+		func() bool { return recommend.MayStartAfter(t, err, quickCheck) })
+	switch start := recommend.ForStoppedServers(t, units, err != nil); {
+	case start.Steps != nil:
 		var d term.Doc
-		d.Section("systemd").Append(render.RestartDoc(steps))
+		d.Section("systemd").Append(render.RestartDoc(start.Steps))
 		a.ShowDoc(&d)
+	case start.Exists() && err == nil:
+		a.Say("%s", start.Text())
+	case start.Exists():
+		return advise(err, hint.Join(a.NextStep(err), start.Text()))
 	}
-	switch {
-	case start == nil:
-		return err
-	case err == nil:
-		a.Say("%s", start)
-		return nil
-	case a.NextStep(err) == nil:
-		return advise(err, start)
-	}
-	return advise(err, hint.Say("%s; %s", a.NextStep(err), start))
-}
-
-// findStepsForDisabledUnits returns the way to enable units, unless the output has one already.
-func (a *app) findStepsForDisabledUnits(ctx context.Context, err error) []restart.Step {
-	t := a.deployed
-	return t.StepsForDisabledUnits(ctx, func() bool {
-		isRefused := t.HasBegunRepair() || errors.Is(err, errs.ErrDeclined) ||
-			resume.FoundNoRepair(err)
-		switch {
-		case err != nil && !isRefused:
-			return false
-		case t.IsCheck():
-			return true
-		}
-		return a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores)).AllowsStartAsItIs()
-	})
+	return err
 }
 
 // requestOf returns a command line as a value.

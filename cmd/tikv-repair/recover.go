@@ -12,7 +12,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
@@ -203,9 +202,10 @@ func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResul
 	if !v.NeedsPreparation() {
 		return nil
 	}
-	a.deployed.ForbidStart(ops.NoServerYet)
+	next := v.CheckFirst(dirs)
+	a.EndWith(next)
 	res.StartObstacles = problem.Describe(v.Obstacles())
-	return v.AdviseCheck(dirs)
+	return next.Text()
 }
 
 // runCluster runs repair.Cluster on stores that may be on other hosts. The caller has already

@@ -8,8 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
+	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
@@ -19,49 +18,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
-// Under --tiup and --kube, resume starts the servers itself. This file words the steps that remain
-// for the operator.
-
 // afterRepairDoc returns the steps from a repaired cluster to service. repaired are the arguments
 // by which resume finds the repair, and dirs the directories that the command has used.
 func (a *app) afterRepairDoc(in restart.Input, lost *loss.Summary, dirs []string,
 	repaired ...string) *term.Doc {
-	a.deployed.NoteWayToService()
 	in.Location, in.Loss = a.findLocationOrWarn(dirs), loss.Merge(lost, a.permanentLoss)
-	if a.deployed != nil {
-		in.URL = a.deployed.FirstMember().Advertised
-	}
-	if t := a.deployed; t == nil || !t.HasAllStores() {
-		return render.ShortDoc(in, repaired...)
-	}
-	// Here resume does most steps itself, and BeforeStart must list only those for the operator. So
-	// adjust the input in three ways. First, the repair has already moved PD's region cache,
-	// region-meta, aside. in.PD is copied, because it belongs to the caller.
-	if in.PD != nil {
-		in.PD = new(*in.PD)
-		in.PD.HasMeta = false
-	}
-	// Second, resume reads the directories of PD, even if the repair has not, and cleans the
-	// stores.
-	in.PDUnseen, in.ResumeCleans = false, true
-	// Third, resume does a revival itself. It chooses the member later, so any name will do here.
-	if in.Revival() != nil {
-		in.ReviveAt = "one member"
-	}
-	what := "stops the clients, and starts PD, TiKV and TiDB"
-	if len(a.deployed.Remaining(deploy.TiDB)) == 0 {
-		what = "starts PD and TiKV"
-	} else if in.Loss.ForbidsTiDB() || in.Repair != nil && !in.Repair.Counters.Holds() {
-		// If TiDB's counters may be behind the data, people start TiDB, and raise them.
-		what = "stops the clients, and starts PD and TiKV"
-	}
-	if in.Location.HasMoved() {
-		what = "first isolates it. It then " + what
-	}
-	steps := append(in.Warning(), restart.BeforeStart(in)...)
-	return render.RestartDoc(append(steps, restart.Step{
-		What: "Bring the cluster back. This " + what + " through " + a.deployed.Tool,
-		Run:  hint.Say("`resume %D`", a.deployed.Remaining(deploy.TiKV).Dirs())}))
+	next := recommend.AfterRecover(in, a.deployed, repaired)
+	a.EndWith(next)
+	return render.ShortDoc(next)
 }
 
 // resumeArgs returns the arguments of resume after apply or release. With all stores of the plan,

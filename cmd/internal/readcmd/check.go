@@ -100,7 +100,7 @@ func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs,
 	for _, command := range v.Rereads {
 		a.closeReread(command, a.names(c.StoreDirs))
 	}
-	a.endWith(v.Next)
+	a.EndWith(v.Next)
 	if v.Next.ExplainsGone && !a.JSON && !a.Verbose {
 		a.Nodes.Cluster.NoteGoneExplained()
 	}

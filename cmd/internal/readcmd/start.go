@@ -97,24 +97,16 @@ func listObjections(o recommend.Objection, s resume.Start) []string {
 	})
 }
 
-// refuseStart prints the screen of the check. Its error repeats the recommended repair, unless that
-// declares stores lost: the screen has the condition for such a command.
+// refuseStart prints the screen of the check, and returns the error of resume.
 func (a *App) refuseStart(c *checkRun, v *recommend.Verdict, names []string) error {
 	a.SpellSteps(v.Next.Steps)
 	a.ShowDoc(render.CheckDoc(c.Facts, v, c.coverage))
-	next := hint.Say("follow the steps above, or print them again: `check %D`", c.GivenDirs)
-	if n := len(v.Next.Choices); n > 0 && !v.Next.DeclaresLost &&
-		v.Next.Choices[n-1].Advice != nil {
-		next = hint.Say("repair the stores first: %s", v.Next.Choices[n-1].Advice)
-	} else if n == 0 && v.Next.Command != nil && !v.Next.DeclaresLost {
-		next = v.Next.Instruction()
-	}
 	reason := "check rejects this start: " + strings.Join(names, ", ")
 	if err := c.failures.firstErr; err != nil {
 		reason += "; " + err.Error()
 	}
 	return &errs.Error{Class: errs.ErrProblems, Op: "resume",
 		Reason: reason + "; no store was changed or started",
-		Advice: hint.Say("%s; ONLY to start in spite of that: `--force=%s`", next,
-			strings.Join(names, ","))}
+		Advice: hint.Say("%s; ONLY to start in spite of that: `--force=%s`",
+			v.AfterRefusedStart(c.GivenDirs).Instruction(), strings.Join(names, ","))}
 }

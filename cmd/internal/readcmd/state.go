@@ -80,12 +80,12 @@ func (a *App) NextAfter(ctx context.Context, r recommend.Repair) recommend.NextA
 		r.Undone = a.JudgeQuickly(ctx, r.AllDirs())
 	}
 	next := r.Next()
-	a.endWith(next)
+	a.EndWith(next)
 	return next
 }
 
-// endWith keeps the deployment from adding advice that repeats or contradicts an action.
-func (a *App) endWith(next recommend.NextAction) {
+// EndWith keeps the deployment from adding advice that repeats or contradicts an action.
+func (a *App) EndWith(next recommend.NextAction) {
 	if next.ForbidsStart {
 		a.Nodes.Cluster.ForbidStart(ops.NoServerYet)
 	}

@@ -43,12 +43,13 @@ func SomeLines(d *term.Doc, limit int, lines []string) {
 	d.List(len(lines), limit, func(d *term.Doc, i int) { d.Line("%s", lines[i]) })
 }
 
-// ShortDoc has the steps after a repair for an operator who uses resume: the first manual steps,
-// and then the command resume. resume finds the repair by the arguments in repaired.
-func ShortDoc(in restart.Input, repaired ...string) *term.Doc {
-	d := RestartDoc(restart.Short(in, repaired...))
-	d.IfRoom(1).Gap()
-	d.IfRoom(1).Line("To do the steps of resume by hand: `inspect --pd-steps PD-DIR… DIR…`")
+// ShortDoc has the steps after a repair, and their details if there is room.
+func ShortDoc(next recommend.NextAction) *term.Doc {
+	d := RestartDoc(next.Steps)
+	if next.Details != nil {
+		d.IfRoom(1).Gap()
+		d.IfRoom(1).Line("%s", next.Details)
+	}
 	return d
 }
 

@@ -21,11 +21,6 @@ func (v *Verdict) NeedsPreparation() bool {
 	return v != nil && (v.Next.Kind == Prepare || v.needsIsolation)
 }
 
-// AllowsStartAsItIs tells whether the operator may try a start, although stores may be missing.
-func (v *Verdict) AllowsStartAsItIs() bool {
-	return v == nil || !v.NeedsPreparation() && len(v.Objection.Names) == 0
-}
-
 // startNoServer begins the advice against a start.
 const startNoServer = "do not start any server yet"
 
@@ -44,12 +39,27 @@ func (v *Verdict) Obstacles() (found []problem.Problem) {
 		func(p problem.Problem) bool { return !isError(p) && !showsNoQuorum(p) })
 }
 
-// AdviseCheck sends the operator to check, and names what speaks against a start.
-func (v *Verdict) AdviseCheck(dirs []string) hint.Message {
-	if v == nil || !v.Next.Kind.isDefinite() {
-		return hint.Say("before you start a server: `check %D`", dirs)
+// CheckFirst sends the operator to check before a start, and names what speaks against that start.
+func (v *Verdict) CheckFirst(dirs []string) NextAction {
+	next := do(Check, "before you start a server", hint.Say("`check %D`", dirs))
+	if v != nil && (v.Next.Kind.isDefinite() || v.needsIsolation) {
+		next.Reason, next.ForbidsStart = hint.Words(v.warnAgainstStart()), true
 	}
-	return hint.Say("%s: `check %D`", v.warnAgainstStart(), dirs)
+	return next
+}
+
+// AfterRefusedStart returns the action of a resume that has printed the screen of its check. It
+// repeats the recommended command, unless that declares stores lost: the screen has the condition
+// for such a command.
+func (v *Verdict) AfterRefusedStart(dirs []string) NextAction {
+	switch next := v.Next; {
+	case next.Command == nil || next.DeclaresLost:
+		return do(Check, "follow the steps above, or print them again",
+			hint.Say("`check %D`", dirs))
+	case next.Kind == Recover:
+		return do(Recover, "repair the stores first", next.Command)
+	}
+	return v.Next
 }
 
 // warnAgainstStart returns the caption of a check that must precede a start.

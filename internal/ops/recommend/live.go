@@ -77,5 +77,5 @@ func (c *recommender) thenEndHold(next NextAction) NextAction {
 		return next
 	}
 	next.offersResume = true
-	return next.then("the servers stay stopped until you type", c.resumeCommand())
+	return next.then(stayStopped, c.resumeCommand())
 }

@@ -183,8 +183,8 @@ func (r Repair) nextIfDone() NextAction {
 // nextIfUndone follows the quick check, because the stores have their old problems back, and resume
 // may have changed PD meanwhile.
 func (r Repair) nextIfUndone() NextAction {
-	v, check := r.Undone, hint.Say("`check %D`", r.AllDirs())
-	next := do(Check, "before you start a server", check)
+	v := r.Undone
+	next := v.CheckFirst(r.AllDirs())
 	switch {
 	case v == nil:
 	case v.AllowsStart():
@@ -193,10 +193,7 @@ func (r Repair) nextIfUndone() NextAction {
 	case v.omitsNodes && !v.NeedsPreparation() && len(slices.DeleteFunc(v.Obstacles(),
 		isAboutMissing)) == 0:
 		next = do(Check, "if the lost stores are back, start the cluster", nil).
-			or(hint.Say("if they are still lost: %s", check))
-	case v.Next.Kind.isDefinite():
-		next = do(Check, v.warnAgainstStart(), check)
-		next.ForbidsStart = true
+			or(hint.Say("if they are still lost: %s", next.Command))
 	}
 	return next.or(hint.Say("optional: to free disk space, delete the undo files: %s",
 		r.discardCommand()))

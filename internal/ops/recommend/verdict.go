@@ -19,6 +19,7 @@
 //	loss.go       the loss summary above that step
 //	summary.go    the last line
 //	repaired.go   the next action of status and undo
+//	afterrun.go   that of recover and resume, and of each run that leaves servers stopped
 //
 // No repair of stopped stores is advised without a silent dry run.
 package recommend
