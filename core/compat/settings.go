@@ -35,7 +35,7 @@ func isPercent(v string) bool { return strings.HasSuffix(strings.TrimSpace(v), "
 // fit the data of the store, or it must not differ from the last run (last_tikv.toml).
 //
 // config is the configuration file for the next start. The Values of a file are nil if the file is
-// not known. In the suggested commands, %D formats a data directory.
+// not known.
 func checkSettings(v Version, s Store, config Settings) []problem.Problem {
 	c := settingsCheck{v: v, s: s, config: config}
 	// Some settings have changed their type, and an older release cannot parse the newer form. TiKV

@@ -148,7 +148,7 @@ func (b *Builder) Literal(s string) {
 		}
 		if b.inCommand {
 			for j, word := range strings.Split(piece, " ") {
-				// A space ends an argument. Text before the first space continues the last one.
+				// A space ends an argument. A piece before the first space continues the last one.
 				b.inWord = b.inWord && j == 0
 				if word != "" {
 					b.Value(Literal, word)

@@ -135,11 +135,14 @@ func (j Record) NextStep() hint.Message {
 	return hint.Words(j.Next)
 }
 
-// Decode returns the facts of a record, such as Decode[*WALDamage](j). ok is false if the record is
+// Decode returns the facts of a record, such as Decode[WALDamage](j). ok is false if the record is
 // another problem, or its facts do not decode.
-func Decode[P Problem](j Record) (p P, ok bool) {
-	ok = j.Name == p.Name() && json.Unmarshal(j.Details, &p) == nil && string(j.Details) != "null"
-	return p, ok
+func Decode[T any, P interface {
+	*T
+	Problem
+}](j Record) (facts T, ok bool) {
+	ok = j.Name == P(&facts).Name() && json.Unmarshal(j.Details, &facts) == nil
+	return facts, ok
 }
 
 // ID identifies a problem by its name and its facts. Its words may differ between the reports of

@@ -164,7 +164,7 @@ func (p *TombstoneStore) Where() string    { return atStore(p.Store) }
 type ReturnedStore struct {
 	Store   uint64   `json:"store_id"`
 	Regions []uint64 `json:"region_ids"`
-	// RowsKept: the guard has found all rows of these replicas on other stores.
+	// RowsKept: losscheck has found all rows of these replicas on other stores.
 	RowsKept bool `json:"rows_kept,omitempty"`
 }
 

@@ -2,7 +2,6 @@ package problem
 
 import (
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -101,17 +100,9 @@ func WrongRecord(p Problem) (user []byte, ok bool) {
 	if p.Name() != (*TimestampOrder)(nil).Name() {
 		return nil, false
 	}
-	// A problem from a report has its facts only as Record.
-	b, err := json.Marshal(p)
-	if err != nil {
-		return nil, false
-	}
-	var facts TimestampOrder
-	if err := json.Unmarshal(b, &facts); err != nil {
-		return nil, false
-	}
-	user, err = hex.DecodeString(facts.Key)
-	return user, err == nil
+	facts, ok := Decode[TimestampOrder](Describe([]Problem{p})[0]) // p may be from a report
+	user, err := hex.DecodeString(facts.Key)
+	return user, ok && err == nil
 }
 
 // StaleLock: a key has a lock, and the commit record of the same transaction.

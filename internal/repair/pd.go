@@ -48,7 +48,7 @@ func (d *driver) setMetaAside(ctx context.Context) error {
 		}
 		if err != nil {
 			d.options.Say("warning: region-meta stays: %v. Before you start PD: %s", err,
-				hint.Say("`clean %D`", p.Dir())) // %D is a data directory
+				hint.Say("`clean %D`", p.Dir()))
 		}
 	}
 	return nil

@@ -74,7 +74,6 @@ func (d *driver) isAnyFenced(ctx context.Context, ifUnknown bool) bool {
 }
 
 // undoCommand returns the command that takes the repair back.
-// %D formats data directories.
 func (d *driver) undoCommand() hint.Message {
 	var pds []string
 	for _, p := range d.options.PDDirs {

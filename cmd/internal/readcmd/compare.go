@@ -169,7 +169,6 @@ func adviseOnWrongReplicas(r *compare.Examination, dirs map[uint64]string,
 			wrong[odd[0]] = append(wrong[odd[0]], d.On(odd[0]).Region)
 		}
 	}
-	// In hint.Say, backticks enclose a command, and %D stands for one or more data directories.
 	next := hint.Say("if all stores are stopped: `recover --pd PD-DIR %D`", names)
 	for i, store := range slices.Sorted(maps.Keys(wrong)) {
 		step := hint.Say("`tombstone --regions %s %D`",

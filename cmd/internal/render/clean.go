@@ -234,7 +234,7 @@ func (s *screen) addRegionMeta(to *term.Doc, d *clean.Dir) {
 }
 
 // CleanEnd returns the last lines that clean prints: which directories it has changed, and the
-// commands to type next. In a suggested command, %D stands for data directories.
+// commands to type next.
 func CleanEnd(res *clean.Result) *term.Doc {
 	d := new(term.Doc)
 	var idle, written []*clean.Dir

@@ -150,7 +150,7 @@ func representative(sameName []problem.Record) problem.Record {
 		next := hint.Say("add their data directories; if they are permanently lost: "+
 			"`--failed-stores %s`", idList(missing))
 		// Without an address, PD was not asked, and so has not said which stores are TiFlash.
-		if facts, ok := problem.Decode[*problem.MissingReport](p); ok && facts.Address == "" {
+		if facts, ok := problem.Decode[problem.MissingReport](p); ok && facts.Address == "" {
 			next = hint.Say("%s; if some are TiFlash: `--pd PD-DIR` or `--tiflash-stores IDS`",
 				next)
 		}

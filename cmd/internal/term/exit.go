@@ -100,7 +100,7 @@ func NextStep(err error, dirs []string) hint.Message {
 	}
 	check := hint.Say("`check DIR…`")
 	if len(dirs) > 0 {
-		check = hint.Say("`check %D`", dirs) // %D formats data directories
+		check = hint.Say("`check %D`", dirs)
 	}
 	return hint.Say("%s names the damage and its repair; if that repair fails, leave out the "+
 		"damaged store: `recover --failed-stores ID DIR…`", check)

@@ -119,7 +119,7 @@ func (a NextAction) LeadsToService() bool {
 		a.offersResume || restart.LeadToService(a.Steps)
 }
 
-// Instruction returns the conditions, the reason and the command as one text.
+// Instruction returns the conditions, the reason and the command as one message.
 func (a NextAction) Instruction() hint.Message {
 	if a.Command == nil {
 		return hint.Join(a.Conditions, a.Reason)

@@ -95,8 +95,8 @@ func (c *recommender) canPDStart() bool {
 		!slices.ContainsFunc(c.errors(), hasType[*problem.PDStart])
 }
 
-// nextForAdmission returns the steps after which PD accepts the stores. Its text is nil if there
-// are none, or if another step has to come first.
+// nextForAdmission returns the steps after which PD accepts the stores. It does not exist if
+// there are none, or if another step has to come first.
 func (c *recommender) nextForAdmission() NextAction {
 	a := c.admission
 	// A repair sets the regions of PD aside, and resume deletes the marker.

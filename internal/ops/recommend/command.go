@@ -9,7 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 )
 
-// This file builds the command lines and the texts that check suggests.
+// This file builds the command lines and the lists that check suggests.
 
 // command returns a command line with those flags of check that the command has, too.
 func (c *recommender) command(name string, flags []hint.Arg, dirs []string) hint.Message {

@@ -90,7 +90,7 @@ func (c *recommender) nextForPD() NextAction {
 	if next != nil && c.hasRecoverPlan() && !c.needsRecover() && len(c.errorsOfStores()) == 0 {
 		step.Conditions = hint.Words(c.describeSoundStores() + ", but PD does")
 	}
-	if !slices.ContainsFunc(errors, needsPDSteps) { // the text has the command of each member
+	if !slices.ContainsFunc(errors, needsPDSteps) { // its Reason has the command of each member
 		step.covers = hasType[*problem.PDStart]
 	}
 	return step

@@ -161,7 +161,7 @@ func (c *recommender) describeOtherPDs() hint.Message {
 }
 
 // nextForSetup returns the next step if the stores need no repair, and an error of the setup keeps
-// a server down. Otherwise its text is nil.
+// a server down. Otherwise it does not exist.
 func (c *recommender) nextForSetup() NextAction {
 	sound := c.describeSoundStores() + ", but not all servers can start"
 	next := NextAction{Kind: Prepare, Steps: c.setup.steps}

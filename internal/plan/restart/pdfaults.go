@@ -56,7 +56,7 @@ func IDProblems(p *pdstate.ClusterState, maxID uint64) []problem.Problem {
 func cureCommand(f pdstate.Fault) hint.Message {
 	switch f.Cure {
 	case pdstate.CureClean:
-		return hint.Say("`clean %D`", f.Dir) // %D formats a data directory
+		return hint.Say("`clean %D`", f.Dir)
 	case pdstate.CureMove:
 		command := "mv"
 		for _, path := range f.Spare {

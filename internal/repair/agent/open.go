@@ -357,7 +357,6 @@ func WithoutStore(dir string, id uint64, err error) hint.Message {
 		}
 		return errs.UseNewerTool
 	}
-	// In hint.Say, backticks enclose a command of this tool, and %D is a data directory.
 	next, name := hint.Say("`mend %D`; or continue with the other stores alone", dir), "ID"
 	// If err has advice other than mend, such as to mount a directory, prefer that advice.
 	if better := errs.Advice(err); better != nil && !errors.Is(err, errs.ErrMendable) {

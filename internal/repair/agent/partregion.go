@@ -129,7 +129,6 @@ func (sc *storeChange) corruptError(op string, region uint64, err error) error {
 }
 
 // regionAdvice returns the next step after an error in the records of a region.
-// In hint.Say, %D is a data directory.
 func (sc *storeChange) regionAdvice(region uint64) hint.Message {
 	return hint.Say("`region --region %d %D`; then plan again with --tombstone %d@%d if other "+
 		"replicas are intact", region, sc.dir(), region, sc.Store.Ident.StoreID)

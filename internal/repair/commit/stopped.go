@@ -52,7 +52,6 @@ func Stopped(fs fsys.FS, dir, command string, begun bool, err error) error {
 	fenced := fenceErr == nil && fence != nil && fence.Ours
 	mayBeFenced := fenceErr != nil && begun
 	if fenced || mayBeFenced {
-		// In hint.Say, backquotes enclose a command of this tool, and %D is a data directory.
 		next := hint.Say("run the same command again to finish, or: `undo %D`", dir)
 		if command == "undo" {
 			next = hint.Say("`undo %D`", dir)

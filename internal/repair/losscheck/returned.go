@@ -1,7 +1,6 @@
 package losscheck
 
 import (
-	"encoding/json"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -17,11 +16,8 @@ import (
 // solve, and nil otherwise. The plan must keep none of the store's old replicas, because the guard
 // then compares all their rows.
 func returnedStoreOf(p *plan.Plan, j problem.Record) *problem.ReturnedStore {
-	x := new(problem.ReturnedStore)
-	if j.Name != x.Name() {
-		return nil
-	}
-	if err := json.Unmarshal(j.Details, x); err != nil || p.Store(x.Store) == nil {
+	x, ok := problem.Decode[problem.ReturnedStore](j)
+	if !ok || p.Store(x.Store) == nil {
 		return nil
 	}
 	kept := map[uint64]bool{}
@@ -31,7 +27,7 @@ func returnedStoreOf(p *plan.Plan, j problem.Record) *problem.ReturnedStore {
 	if slices.ContainsFunc(x.Regions, func(id uint64) bool { return kept[id] }) {
 		return nil
 	}
-	return x
+	return &x
 }
 
 // leftToTiKV returns a tombstone action for each old replica of a returned store, by store id. The

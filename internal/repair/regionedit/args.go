@@ -158,7 +158,7 @@ func (h *regionPlanner) planNext(n int) error {
 	return nil
 }
 
-// refuse returns a usage error that suggests `tikv-repair region`. %D formats a data directory.
+// refuse returns a usage error that suggests `tikv-repair region`.
 func (h *regionPlanner) refuse(region uint64, reason string) error {
 	return &errs.Error{Class: errs.ErrUsage, Op: string(h.command),
 		Path: h.Store.Layout.Dir, Region: region, Reason: reason,

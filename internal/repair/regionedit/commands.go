@@ -176,7 +176,6 @@ func unappliedChanges(s raftlog.Store, rp *replay.RegionPlan) (int, error) {
 func (h *regionPlanner) setPeers(rp *replay.RegionPlan) (*agent.RegionResult, error) {
 	r := rp.Region
 	if err := checkPeers(h.args.Peers, h.Store.Ident.StoreID); err != nil {
-		// Suggest the command that shows the region. %D stands for a data directory.
 		return nil, &errs.Error{Class: errs.ErrUsage, Op: string(SetPeers),
 			Path: h.Store.Layout.Dir, Region: r.ID, Err: err,
 			Advice: hint.Say("`region --region %d %D`", r.ID, h.Store.Layout.Dir)}

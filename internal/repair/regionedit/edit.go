@@ -149,7 +149,6 @@ func (b editStart) explainSourceError(store rpc.Client, err error) error {
 	if !b.Fenced || !isReadError || explained {
 		return err
 	}
-	// %D formats a data directory in a suggested command.
 	return &errs.Error{Class: errs.ErrFenced, Op: "the store is fenced, no data is lost", Err: err,
 		Advice: hint.Say("run the same command again to finish, or: `undo %D`", store.Dir())}
 }

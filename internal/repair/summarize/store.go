@@ -1,7 +1,6 @@
 package summarize
 
 import (
-	"encoding/json"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -51,8 +50,8 @@ func ListAccepted(res *agent.Result, forced []string) []string {
 // They may have been the last ones.
 func listUncompared(problems []problem.Record) (tables []loss.Table) {
 	for _, found := range problems {
-		var p problem.RowsNotCompared
-		if found.Name != p.Name() || json.Unmarshal(found.Details, &p) != nil {
+		p, ok := problem.Decode[problem.RowsNotCompared](found)
+		if !ok {
 			continue
 		}
 		for _, rows := range p.Rows.Tables {

@@ -186,8 +186,7 @@ func release(fs fsys.FS, dir string, o ReleaseOptions) (*Released, error) {
 	if err != nil {
 		return nil, err
 	}
-	// This store and all others must have finished their parts. tx.J is this store's journal. In
-	// the advice, %D takes a data directory.
+	// This store and all others must have finished their parts. tx.J is this store's journal.
 	if tx.J.State != journal.Done {
 		return nil, refuse(fmt.Sprintf("this store's part is in state %q", tx.J.State),
 			hint.Say("`apply --plan PLAN %D`", dir))

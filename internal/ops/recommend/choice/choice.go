@@ -7,7 +7,6 @@ package choice
 
 import (
 	"cmp"
-	"encoding/json"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -242,25 +241,16 @@ func isTorn(p problem.Record) bool { return p.Name == new(problem.TornTransactio
 // keeps at least. The safe point that PD has missed is then below the recovery point.
 func (c Choice) hasRecentPD() bool {
 	return c.Plan != nil && !slices.ContainsFunc(c.Refusals, func(p problem.Record) bool {
-		if !isOldPD(p) {
-			return false
-		}
-		var old problem.PDBehindStore
-		_ = json.Unmarshal(p.Details, &old) // the planner has just encoded them
+		old, ok := problem.Decode[problem.PDBehindStore](p)
 		oldest := min(old.TSOFloor, cmp.Or(c.Plan.ToTS, old.TSOFloor))
-		return oldest < recoverypoint.Before(old.Newest, recoverypoint.Reach)
+		return ok && oldest < recoverypoint.Before(old.Newest, recoverypoint.Reach)
 	})
 }
 
-// jobOf returns the details of a job-at-t; zero for any other problem.
-func jobOf(p problem.Record) (job problem.JobAtT) {
-	if p.Name == job.Name() {
-		_ = json.Unmarshal(p.Details, &job) // the planner has just encoded them
-	}
-	return job
+func isResumingJob(p problem.Record) bool {
+	job, _ := problem.Decode[problem.JobAtT](p)
+	return job.Resumes
 }
-
-func isResumingJob(p problem.Record) bool { return jobOf(p).Resumes }
 
 // prefersRewind tells whether a rewind stays recommended after its dry run. It does if a tear is
 // proven, and some flag lets it run. Otherwise it must not risk more than it prevents.

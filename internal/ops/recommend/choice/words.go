@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 )
 
@@ -107,7 +108,8 @@ func (c Choice) listWarnings(hasOthers bool) (warnings []string) {
 			warnings = append(warnings, "the command needs --force="+p.Name+
 				", because PD was copied shortly before the stores. That loses no data")
 		default:
-			job, then := jobOf(p), "TiDB then finishes it"
+			job, _ := problem.Decode[problem.JobAtT](p)
+			then := "TiDB then finishes it"
 			if sql := job.CancelSQL(); sql != "" {
 				then = "Later you must run " + sql
 			}
