@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
@@ -121,7 +122,7 @@ func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs,
 func (a *App) prepareCheck(dirs []string, o datadir.CheckArgs) *checkRun {
 	r := recommend.Request{GivenDirs: a.names(dirs), Nodes: a.Nodes, Quick: o.Quick,
 		Checksums: o.Checksums, Release: o.Release, HasLookIn: len(a.Opener.LookIn) > 0,
-		FlagsSharedWith: a.TypedFor}
+		FlagsSharedWith: func(command string) []hint.Arg { return a.TypedFor(command) }}
 	r.StoreDirs, r.PDDirs = a.splitPD(dirs)
 	o.Joined, o.Installed = r.IsCluster(), r.Nodes.Installed()
 	// Live is set if servers may still run during a check.

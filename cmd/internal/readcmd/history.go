@@ -43,11 +43,12 @@ func (a *App) historyCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			out := render.HistoryOutput{History: h, Totals: export.Totals(h, tables)}
+			out := render.HistoryOutput{History: h, Totals: export.Totals(h, tables),
+				DiffFlags: a.TypedFor("diff", "table")}
 			if out.DDL, err = c.DDL(cmd.Context(), t1, tables); err != nil {
 				return err
 			}
-			out.CompleteDumps(a.Spell, cmd.Flags(), args)
+			out.CompleteDumps(a.Spell, a.TypedFor("dump", "table", "schema", "table-id"), args)
 			if a.Verbose {
 				p, err := explain.ListPeriod(cmd.Context(), c, t1, t2, tables)
 				if err != nil {

@@ -172,15 +172,12 @@ func TestHistoryText(t *testing.T) {
 		h.Buckets[i].From = mvcc.TS(i) * 1000 << 18 // a second each
 	}
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
-	flags.StringArray("master-key-file", nil, "")
-	flags.String("master-key-command", "", "")
-	if err := flags.Parse([]string{"--master-key-file=a b", "--master-key-file=c",
-		"--master-key-command=echo secret"}); err != nil {
-		t.Fatal(err)
-	}
+	typed := hint.FlagArgs(hint.Flag{Name: hint.SecretFlag, Value: "echo secret"},
+		hint.Flag{Name: "master-key-file", Value: "a b"},
+		hint.Flag{Name: "master-key-file", Value: "c"})
 	doc := func() *term.Doc {
-		return render.HistoryDoc(render.HistoryOutput{History: h}, []*export.Table{}, flags,
-			[]string{"/d"})
+		return render.HistoryDoc(render.HistoryOutput{History: h, DiffFlags: typed},
+			[]*export.Table{}, flags, []string{"/d"})
 	}
 	has(t, screen(t, doc()), 1,
 		`\AResult: your tables and the keys of other applications have no commit of this time.\n\z`)
@@ -194,8 +191,8 @@ func TestHistoryText(t *testing.T) {
 	has(t, text, 1, `^  from .*\n.*:03.000Z +1000 .* #{40}\n.*:04.000Z +0 +0 +-\n`+
 		`.*:12.000Z +1 .* #\n.*:13.000Z +0 +0 +-\n\n`)
 	has(t, text, 1, `^  time .*\n.* 117 +19 .*\n.* 114 +18 .*\n.* 111 +17 `)
-	has(t, text, 1, `tikv-repair diff '--master-key-command=…' '--master-key-file=a b' `+
-		`--master-key-file=c --transaction 117 /d$`)
+	has(t, text, 1, `tikv-repair diff --master-key-command … --master-key-file 'a b' `+
+		`--master-key-file c --transaction 117 /d$`)
 
 	for i := range h.Buckets {
 		h.Buckets[i].Deletes, h.Buckets[i].FirstDelete = 5, &cluster.FirstDelete{Commit: 9}

@@ -13,7 +13,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
-	"github.com/tikv-repair/tikv-repair/internal/ops/kinds"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -53,7 +52,7 @@ func HistoryDoc(h HistoryOutput, tables []*export.Table, flags *pflag.FlagSet,
 		addPeriod(d.Section("Transactions by time"), h, tables)
 	}
 	if total.Rows() > 0 {
-		addWrites(d, h, tables, flags, dirs)
+		addWrites(d, h, tables, dirs)
 	}
 	d.Gap()
 	written := humanize.Plural(total.Puts, "row", "rows") + " written"
@@ -88,8 +87,7 @@ func addDDL(d *term.Doc, c export.DDL) {
 }
 
 // addWrites prints the writes by time, by table and by transaction.
-func addWrites(d *term.Doc, h HistoryOutput, tables []*export.Table, flags *pflag.FlagSet,
-	dirs []string) {
+func addWrites(d *term.Doc, h HistoryOutput, tables []*export.Table, dirs []string) {
 	d.IfRoom(1).Section("Rows by time").Fit(func(d *term.Doc, room int) {
 		bucketsPerBar := 1 + (term.Roomy-room+1)/2 // from 1 to 3, as the screen gets fuller
 		addHistogram(d, mergeBuckets(h.Buckets, bucketsPerBar))
@@ -109,7 +107,7 @@ func addWrites(d *term.Doc, h HistoryOutput, tables []*export.Table, flags *pfla
 			back = ""
 		}
 		Steps(d.Section("Next"), hint.Say("see what the largest transaction changed%s: %s", back,
-			hint.Say("`diff --transaction %s %D`", sorted[0].Commit, dirs).With(typedFlags(flags))))
+			hint.Say("`diff %s --transaction %s %D`", h.DiffFlags, sorted[0].Commit, dirs)))
 	}
 }
 
@@ -220,31 +218,6 @@ func addTransactionTable(d *term.Doc, txns []cluster.Transaction, tables []*expo
 	}
 }
 
-// notRepeated are the flags of history that a suggested command does not need, or gets from Spell.
-var notRepeated = append(kinds.Flags(), "without", "rsh", "remote-path",
-	"since", "until", "table", "quiet", "verbose", "json", "progress", "log-file")
-
-// typedFlags returns the other flags that the operator has typed. It hides the command that
-// prints the master key, because people share the output.
-func typedFlags(flags *pflag.FlagSet, except ...string) (out []hint.Arg) {
-	flags.Visit(func(f *pflag.Flag) {
-		values := []string{f.Value.String()}
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			values = list.GetSlice()
-		}
-		switch {
-		case slices.Contains(notRepeated, f.Name) || slices.Contains(except, f.Name):
-			return
-		case f.Name == "master-key-command":
-			values = []string{"…"}
-		}
-		for _, v := range values {
-			out = append(out, hint.Arg{Text: "--" + f.Name + "=" + v, Kind: hint.Value})
-		}
-	})
-	return out
-}
-
 // describeKey says in words what a key in hex is.
 func describeKey(key string, tables ...*export.Table) string {
 	b, _ := hex.DecodeString(key)
@@ -267,14 +240,15 @@ type HistoryOutput struct {
 	UnlistedRows int64                 `json:"unlisted_rows,omitempty"`
 	Related      []*export.Table       `json:"-"`
 	export.Completeness
+	// DiffFlags are the typed flags that the suggested diff repeats.
+	DiffFlags []hint.Arg `json:"-"`
 }
 
-// CompleteDumps gives each dump the flags and directories of history, except for --schema.
-func (h HistoryOutput) CompleteDumps(spell hint.Speller, flags *pflag.FlagSet, dirs []string) {
+// CompleteDumps gives each dump some flags, and the directories.
+func (h HistoryOutput) CompleteDumps(spell hint.Speller, flags []hint.Arg, dirs []string) {
 	for i, c := range h.DDL {
 		if c.Dump != nil {
-			typed := typedFlags(flags, "schema", "table-id")
-			h.DDL[i].Dump = c.Dump.InCluster(dirs, nil).With(typed)
+			h.DDL[i].Dump = c.Dump.InCluster(dirs, nil).With(flags)
 			h.DDL[i].Command = spell(h.DDL[i].Dump).String()
 		}
 	}

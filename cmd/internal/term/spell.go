@@ -54,16 +54,16 @@ var ownFlags = []string{"json", "html", "quiet", "verbose", "progress", "log-fil
 	"checksums"}
 
 // TypedFor returns the typed flags that a suggestion of another command should repeat. These are
-// the flags that this command accepts too, except for ownFlags and hostFlags. Spell adds the
-// hostFlags.
-func (a *App) TypedFor(command string) (args []hint.Arg) {
+// the flags that this command accepts too, except for omitted, ownFlags and hostFlags. Spell adds
+// the hostFlags.
+func (a *App) TypedFor(command string, omitted ...string) (args []hint.Arg) {
 	other, _, err := a.Root.Find([]string{command})
 	if err != nil {
 		return nil
 	}
+	omitted = slices.Concat(omitted, ownFlags, hostFlags)
 	for _, f := range a.Typed() {
-		if other.Flag(f.Name) != nil && !slices.Contains(ownFlags, f.Name) &&
-			!slices.Contains(hostFlags, f.Name) {
+		if other.Flag(f.Name) != nil && !slices.Contains(omitted, f.Name) {
 			args = append(args, hint.FlagArgs(f)...)
 		}
 	}
