@@ -39,6 +39,7 @@ type LockDecision struct {
 	Shared     bool
 	Act        Act
 	CommitTS   mvcc.TS // with Commit
+	LacksKey   bool    // with Commit; see Status.LacksKey
 	Reason     string  // for the operator
 	DefaultRow bool    // the default-CF row (UserKey, Lock.StartTS) is deleted, too
 }
@@ -143,7 +144,7 @@ func (j *Judge) decide(l LockAt) (LockDecision, error) {
 		return l.decision(Undecided, v.Reason), nil
 	case v.Outcome == OutcomeCommitted && v.CommitTS <= j.toTS:
 		commit := l.decision(Commit, v.Reason)
-		commit.CommitTS = v.CommitTS
+		commit.CommitTS, commit.LacksKey = v.CommitTS, v.LacksKey
 		return commit, nil
 	}
 	return j.spareOwnValue(l.decision(Remove, v.Reason))

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"sync"
@@ -69,6 +70,9 @@ type Status struct {
 	Outcome  Outcome `json:"outcome"`
 	CommitTS mvcc.TS `json:"commit_ts,omitempty"`
 	Reason   string  `json:"reason"`
+	// LacksKey: the transaction has committed, but a key that its locks name has neither a commit
+	// record nor a prewritten lock. So it is torn, unless GC has deleted that record.
+	LacksKey bool `json:"lacks_key,omitempty"`
 }
 
 // maxVerdicts bounds the memory of the cache, to some 4 MiB. The locks of a transaction are often
@@ -140,7 +144,9 @@ func (j *Judge) examine(k mvcc.TxnKey) (Status, error) {
 		return Status{}, err
 	}
 	if commit != 0 {
+		lacksKey := v.Outcome == OutcomeRolledBack // only a missing lock gives that in step 2
 		v = j.committedVerdict(commit, fmt.Sprintf("another key committed at %s", commit))
+		v.LacksKey = lacksKey
 	}
 	return v, nil
 }
@@ -239,11 +245,12 @@ func (j *Judge) unknownVerdict(k mvcc.TxnKey, why string) Status {
 // says so.
 func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Status, error) {
 	s, err := j.readSecondaries(k, primary)
+	if s.committed.Outcome == OutcomeCommitted { // at one key, even if a later one cannot be read
+		s.committed.LacksKey = s.missing.found
+		return s.committed, nil
+	}
 	if err != nil {
 		return Status{}, err
-	}
-	if s.committed.Outcome == OutcomeCommitted { // at one key, and so at all
-		return s.committed, nil
 	}
 	maxCommit := max(primary.MinCommitTS, s.maxMinCommit)
 	switch {
@@ -274,7 +281,7 @@ func (j *Judge) judgeAsync(k mvcc.TxnKey, primary mvcc.Lock) (Status, error) {
 
 // secondaries is the state of the other keys of an async commit.
 type secondaries struct {
-	// committed is set if a key has a commit record. The other fields are empty then.
+	// committed is the verdict of the first key with a commit record, if there is one.
 	committed Status
 	// maxMinCommit is the largest min_commit_ts of their async-commit locks.
 	maxMinCommit mvcc.TS
@@ -290,7 +297,8 @@ type exampleKey struct {
 	found bool
 }
 
-// readSecondaries reads the keys that the primary lock of an async commit lists.
+// readSecondaries reads the keys that the primary lock of an async commit lists. With an error, it
+// returns the state of the keys so far.
 func (j *Judge) readSecondaries(k mvcc.TxnKey, primary mvcc.Lock) (secondaries, error) {
 	var s secondaries
 	for _, key := range primary.Secondaries {
@@ -301,20 +309,20 @@ func (j *Judge) readSecondaries(k mvcc.TxnKey, primary mvcc.Lock) (secondaries, 
 		}
 		commit, w, found, err := j.evidence.WriteByStart(key, k.StartTS)
 		if err != nil {
-			return secondaries{}, err
+			return s, err
 		}
 		if found {
-			v := j.committedVerdict(commit, fmt.Sprintf(
+			s.committed = cmp.Or(s.committed, j.committedVerdict(commit, fmt.Sprintf(
 				"async commit: key %s committed at %s (record %c)", humanize.Hex(key), commit,
-				w.Type))
-			return secondaries{committed: v}, nil
+				w.Type)))
+			continue
 		}
 		l, ok, err := j.lockOf(key, k.StartTS)
 		switch {
 		case errors.Is(err, ErrHidden):
 			s.unreadable = example
 		case err != nil:
-			return secondaries{}, err
+			return s, err
 		case !ok || l.Pessimistic():
 			s.missing = example
 		case !l.AsyncCommit:

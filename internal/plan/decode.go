@@ -128,6 +128,7 @@ func decode(file []byte, r *lineReader) (*Plan, error) {
 		return nil, fmt.Errorf("not a plan: its id %q is a path", p.PlanID)
 	}
 	p = new(*p) // frees the reader
+	p.dropRetiredQuestions()
 	p.source, p.Hash = file, cmp.Or(p.ExcerptOf, p.RowsIn, p.Hash)
 	return p, nil
 }

@@ -37,6 +37,8 @@ type Options struct {
 	MayOutline bool
 	// NoCounters skips the check of TiDB's counters, which reads the edges of all tables.
 	NoCounters bool
+	// OnlyLists: no plan is made, so the stores may have an engine or records that a plan refuses.
+	OnlyLists bool
 	// Found gives the second plan the verdict of the first. At sets it together with ToTS.
 	Found *report.Consistency
 	// Outage is that of a first plan without a rewind, if there was one. A plan with a rewind does

@@ -72,7 +72,7 @@ func (p *Plan) OpenChecks() (open []Check) {
 }
 
 // onlyInforms tells whether the answer to q can change neither an action nor the loss statement.
-// That always holds for AskHistory and AskPDSchema.
+// That always holds for AskPDSchema.
 //
 // AskNewer counts the commits after a time. Usually the count only tells the operator how much a
 // suggested rewind would delete. It matters in two cases:
@@ -80,7 +80,7 @@ func (p *Plan) OpenChecks() (open []Check) {
 //   - The loss statement shows no loss so far. A count of 0 then lets it say that no transaction is
 //     torn.
 func (p *Plan) onlyInforms(q report.Request) bool {
-	if q.Kind == report.AskHistory || report.AskPDSchema.Is(q) {
+	if report.AskPDSchema.Is(q) {
 		return true
 	}
 	if !report.AskNewer.Is(q) || p.Consistent || p.Losses == nil {

@@ -37,6 +37,13 @@ func upgrade(b []byte, format int) (*Plan, error) {
 	return old.toPlan(), nil
 }
 
+// dropRetiredQuestions deletes the optional questions of the kind "history", which plans up to 0.10
+// have in any format. No store answers them, and no planner reads their answers.
+func (p *Plan) dropRetiredQuestions() {
+	p.Optional = slices.DeleteFunc(p.Optional,
+		func(q report.Request) bool { return q.Kind == "history" })
+}
+
 // plan2 is a plan file of format 2, with the fields that only earlier releases have written.
 type plan2 struct {
 	Plan

@@ -7,7 +7,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/txn"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -28,8 +27,8 @@ type Loss struct {
 	// were not listed.
 	Inexact bool        `json:"estimated,omitempty"`
 	Commits *txn.Sample `json:"-"`
-	// Limits are the limits of T before the rewind, but after log entries were applied.
-	Limits *tsbounds.Limits `json:"-"`
+	// TornAt is the oldest commit_ts of a torn transaction among the locks that the rewind commits.
+	TornAt mvcc.TS `json:"torn_at,omitempty"`
 
 	Problems []problem.Problem `json:"-"`
 	Listed   []problem.Record  `json:"problems"`
@@ -220,6 +219,11 @@ func describeLoss(p *plan.Plan, reports *report.Input, members []*Participant,
 		l.Problems = append(l.Problems, m.unreadableRows(p)...)
 		if s.RewoundBefore != nil {
 			l.Problems = append(l.Problems, s.RewoundBefore)
+		}
+		for _, commit := range s.TornCommits {
+			if !reports.PDHasCollected(commit) {
+				l.TornAt = min(cmp.Or(l.TornAt, commit), commit)
+			}
 		}
 	}
 	// The reports lack the tables that were dropped after T, or created in unapplied entries.

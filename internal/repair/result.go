@@ -77,7 +77,6 @@ func (d *driver) totals() *agent.Totals {
 	}
 	if r.Loss != nil {
 		problems = append(problems, r.Loss.Listed...)
-		rewind.Limits = r.Loss.Limits
 	}
 	rewind.Problems = withoutDuplicates(problems) // a store reports some problems twice
 	rewind.State, rewind.Seconds = r.State, r.Seconds

@@ -3,8 +3,11 @@ package repair
 import (
 	"io"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/placement"
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/lossanalysis"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
@@ -39,19 +42,34 @@ func FindConsistent(reports Reports) (*report.Consistency, error) {
 // FindJobs returns the periods in which a DDL job, an import or a restore was running. A rewind of
 // these stores refuses a T in such a period.
 func FindJobs(reports Reports) ([]report.JobPeriod, error) {
-	return find(reports, lossanalysis.Jobs)
+	return find(reports, collect.Options{}, lossanalysis.Jobs)
 }
 
 // FindPDSchema returns the definitions of TiDB that PD must fit; nil without a TiDB.
 func FindPDSchema(reports Reports) (*placement.Schema, error) {
-	return find(reports, lossanalysis.PDSchema)
+	return find(reports, collect.Options{}, lossanalysis.PDSchema)
 }
 
-// find lets the stores answer the questions of read, until it has none.
-func find[R any](reports Reports, read func(report.Input) (R, []report.Request)) (none R,
-	_ error) {
+// ListUnfinished returns the transactions that are not finished on all keys, the worst first.
+func (r Reports) ListUnfinished(q report.UnfinishedQuery) ([]report.UnfinishedTxn, error) {
+	var notes *decide.Diagnostics
+	list, err := find(r, collect.Options{EachLockBelow: q.LocksBelow},
+		func(in report.Input) (list []report.UnfinishedTxn, _ []report.Request) {
+			list, notes = decide.ListUnfinished(in, q)
+			return list, notes.ListQuestions()
+		})
+	if err == nil && list == nil {
+		err = &errs.Error{Class: errs.ErrUsage, Op: "list the unfinished transactions",
+			Reason: problem.Describe(notes.Problems)[0].What}
+	}
+	return list, err
+}
+
+// find collects the reports with o, and lets the stores answer the questions of read, until it has
+// none.
+func find[R any](reports Reports, o collect.Options,
+	read func(report.Input) (R, []report.Request)) (none R, _ error) {
 	var in report.Input
-	var o collect.Options
 	for range maxRounds {
 		if err := reports.collect(&in, o); err != nil {
 			return none, err

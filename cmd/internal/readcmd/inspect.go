@@ -18,7 +18,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume/steps"
-	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
@@ -137,7 +136,11 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 		return err
 	}
 	read := readStores{dirs: names, clusterID: opened[0].ClusterID}
-	o := tsbounds.Options{Memory: int64(a.Memory), PerHost: rpc.HereInTurn}
+	var reports repair.Reports = func(o collect.Options, w io.Writer) error {
+		_, err := datadir.AskOpenReport.All(ctx, stores, o, w)
+		return err
+	}
+	o := tsbounds.Options{Memory: int64(a.Memory), ListUnfinished: reports.ListUnfinished}
 	for i, s := range opened {
 		if !s.AsOf.IsZero() {
 			settled := mvcc.FromTime(s.AsOf.Add(-cluster.SettleTime), false)
@@ -149,11 +152,10 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 	if err != nil {
 		return err
 	}
-	var pd *report.PDReport
 	if found.Evidence != nil {
-		pd = collect.FromPD(found.Evidence, a.Version)
+		o.PD = collect.FromPD(found.Evidence, a.Version)
 	}
-	limits, err := tsbounds.Find(ctx, stores, pd, o)
+	limits, err := tsbounds.Find(ctx, stores, o)
 	if err != nil {
 		return err
 	}
@@ -162,17 +164,11 @@ func (a *App) printLimits(ctx context.Context, dirs []string) error {
 		return err
 	}
 	if slices.Contains(hasTiDB, true) {
-		// FindJobs works on the reports of the stores. It calls this function to get them, and
-		// again for each round of further questions.
-		limits.Jobs, err = repair.FindJobs(func(o collect.Options, w io.Writer) error {
-			_, err := datadir.AskOpenReport.All(ctx, stores, o, w)
-			return err
-		})
+		limits.Jobs, err = repair.FindJobs(reports)
 		if err != nil && ctx.Err() != nil {
 			return err
 		} else if err != nil {
-			// A report reads more of a store than Find does, and so can fail alone. Still print the
-			// other evidence, with a sentence about the failure.
+			// Still print the other evidence, with a sentence about the failure.
 			limits.Words = append(limits.Words,
 				"DDL jobs and imports could not be looked at: "+err.Error())
 		}

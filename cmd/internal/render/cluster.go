@@ -56,9 +56,6 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 		for _, store := range sum.Stores {
 			addStoreDetails(s.Verbose(), store)
 		}
-		if sum.Loss != nil && sum.Loss.Limits != nil {
-			lockEvidence(s.Verbose().Section("Unfinished transactions"), sum.Loss.Limits)
-		}
 		if !s.showsOnlyRefusal() {
 			s.addFeeds(p, loss)
 		}
@@ -152,13 +149,9 @@ func (s *screen) addChecks(sum *repair.Overview, problems problemsByKind) {
 	s.addNotes(&d, problems.notes)
 	// The locks may show a transaction that is torn at T or before. Warn of it if the plan's own
 	// verdict has found nothing (Holds). Otherwise that verdict already warns.
-	if sum.Loss != nil && sum.Loss.Limits != nil {
-		locks := sum.Loss.Limits
-		tornByT := locks.TornAt != 0 && locks.TornAt <= p.ToTS
-		if tornByT && p.Consistency.Holds() {
-			d.Item(term.Warning, "locks show a partially committed transaction at %s; "+
-				"see --verbose", locks.TornTime)
-		}
+	if sum.Loss != nil && sum.Loss.TornAt != 0 && p.Consistency.Holds() {
+		d.Item(term.Warning, "locks show a partially committed transaction at %s; "+
+			"see inspect --limits", sum.Loss.TornAt.RFC3339())
 	}
 	// DroppedTails has a note for each file whose incomplete end is ignored.
 	const tailsShown = 1

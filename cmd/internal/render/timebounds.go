@@ -14,7 +14,7 @@ import (
 )
 
 // This file prints the facts that limit the choice of T for a rewind, such as the newest
-// commits and unfinished transactions. inspect and the preview of a rewind use it.
+// commits and unfinished transactions.
 
 const (
 	txnsShown   = 5 // --json has all transactions
@@ -147,7 +147,7 @@ func lockEvidence(d *term.Doc, l *tsbounds.Limits) {
 // addUnfinishedTxns counts the transactions by state, and lists at most shown of them.
 func addUnfinishedTxns(d *term.Doc, l *tsbounds.Limits, shown int) {
 	var counts []string
-	for _, s := range tsbounds.TxnStates() {
+	for _, s := range report.TxnStates() {
 		if n := l.ByState[s]; n > 0 {
 			counts = append(counts, fmt.Sprintf("%d %s", n, s))
 		}
@@ -168,13 +168,11 @@ func addUnfinishedTxns(d *term.Doc, l *tsbounds.Limits, shown int) {
 }
 
 // locksOf says how many keys of a transaction are in which state.
-func locksOf(t *tsbounds.TxnLimit) string {
+func locksOf(t *report.UnfinishedTxn) string {
 	var parts []string
-	for _, s := range []tsbounds.KeyState{tsbounds.KeyCommitted, tsbounds.KeyCommitWaits,
-		tsbounds.KeyLocked,
-		tsbounds.KeyLockWaits, tsbounds.KeyPessimistic, tsbounds.KeyRolledBack,
-		tsbounds.KeyRollbackWait,
-		tsbounds.KeyMissing, tsbounds.KeyElsewhere} {
+	for _, s := range []report.KeyState{report.KeyCommitted, report.KeyCommitWaits,
+		report.KeyLocked, report.KeyLockWaits, report.KeyPessimistic, report.KeyRolledBack,
+		report.KeyRollbackWait, report.KeyMissing, report.KeyElsewhere} {
 		if n := t.Named(s); n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", n, s))
 		}

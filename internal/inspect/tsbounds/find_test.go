@@ -3,7 +3,7 @@ package tsbounds
 import (
 	"context"
 	"errors"
-	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -11,7 +11,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/txn"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair"
+	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -36,9 +39,9 @@ func openAll(t *testing.T, name string) []*scan.Store {
 	return out
 }
 
-func limitsOf(t *testing.T, stores []*scan.Store, o Options) *Limits {
+func limitsOf(t *testing.T, stores []*scan.Store) *Limits {
 	t.Helper()
-	l, err := findIn(context.Background(), stores, nil, o)
+	l, err := findIn(context.Background(), stores, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,16 +50,16 @@ func limitsOf(t *testing.T, stores []*scan.Store, o Options) *Limits {
 
 // left is what a writer of the fixtures left behind, as the evidence should name it when nobody has
 // touched it since.
-func left(f fixtures.Lock) (state TxnState, commit mvcc.TS, key KeyState) {
+func left(f fixtures.Lock) (state report.TxnState, commit mvcc.TS, key report.KeyState) {
 	switch {
 	case f.Pessimistic:
-		return TxnPessimistic, 0, KeyPessimistic
+		return report.TxnPessimistic, 0, report.KeyPessimistic
 	case f.CommittedPrimary:
-		return TxnCommitted, mvcc.TS(f.CommitTS), KeyLocked
+		return report.TxnCommitted, mvcc.TS(f.CommitTS), report.KeyLocked
 	case f.Async:
-		return TxnCommitted, mvcc.TS(f.MinCommitTS), KeyLocked
+		return report.TxnCommitted, mvcc.TS(f.MinCommitTS), report.KeyLocked
 	}
-	return TxnPending, 0, KeyLocked
+	return report.TxnPending, 0, report.KeyLocked
 }
 
 // On a store that nobody wrote to any more, the evidence names exactly the transactions that left
@@ -64,63 +67,61 @@ func left(f fixtures.Lock) (state TxnState, commit mvcc.TS, key KeyState) {
 func TestLimitsNameWhatWasLeft(t *testing.T) {
 	for _, name := range []string{"single-default", "single-levels", "single-lz4-ranges",
 		"single-raftdb", "single-clean-stop", "single-titan"} {
-		for _, o := range []Options{{}, {NoLogs: true}} {
-			t.Run(fmt.Sprintf("%s/no logs %v", name, o.NoLogs), func(t *testing.T) {
-				stores := openAll(t, name)
-				l := limitsOf(t, stores, o)
-				// TiKV keeps pessimistic locks in memory when it can: then there is nothing to
-				// name.
-				facts := slices.DeleteFunc(fixtures.Facts(t, name).Locks,
-					func(f fixtures.Lock) bool {
-						return f.Pessimistic && !hasLock(t, stores[0], mvcc.TS(f.StartTS))
-					})
-				if len(l.Txns) != len(facts) || len(facts) < 4 {
-					t.Fatalf("%d transactions, want %d: %+v", len(l.Txns), len(facts), l.Txns)
+		t.Run(name, func(t *testing.T) {
+			stores := openAll(t, name)
+			l := limitsOf(t, stores)
+			// TiKV keeps pessimistic locks in memory when it can: then there is nothing to
+			// name.
+			facts := slices.DeleteFunc(fixtures.Facts(t, name).Locks,
+				func(f fixtures.Lock) bool {
+					return f.Pessimistic && !hasLock(t, stores[0], mvcc.TS(f.StartTS))
+				})
+			if len(l.Txns) != len(facts) || len(facts) < 4 {
+				t.Fatalf("%d transactions, want %d: %+v", len(l.Txns), len(facts), l.Txns)
+			}
+			oldest := mvcc.MaxTS
+			for _, f := range facts {
+				oldest = min(oldest, mvcc.TS(f.StartTS))
+				i := slices.IndexFunc(l.Txns, func(x report.UnfinishedTxn) bool {
+					return x.Txn.StartTS == mvcc.TS(f.StartTS)
+				})
+				if i < 0 {
+					t.Errorf("transaction %d is not named", f.StartTS)
+					continue
 				}
-				oldest := mvcc.MaxTS
-				for _, f := range facts {
-					oldest = min(oldest, mvcc.TS(f.StartTS))
-					i := slices.IndexFunc(l.Txns, func(x TxnLimit) bool {
-						return x.Txn.StartTS == mvcc.TS(f.StartTS)
-					})
-					if i < 0 {
-						t.Errorf("transaction %d is not named", f.StartTS)
-						continue
+				x := l.Txns[i]
+				state, commit, key := left(f)
+				// The largest min_commit_ts of all keys decides; the writer noted that of the
+				// primary.
+				if x.State != state || f.Async != x.Async ||
+					(commit == 0) != (x.CommitTS == 0) || x.CommitTS < commit ||
+					f.CommittedPrimary && x.CommitTS != commit {
+					t.Errorf("%d: %s at %s, want %s at %s", f.StartTS, x.State, x.CommitTS,
+						state, commit)
+				}
+				if f.Primary != nil && x.Txn.Primary != string(f.Primary) {
+					t.Errorf("%d: primary %X, want %X", f.StartTS, x.Txn.Primary, f.Primary)
+				}
+				if len(x.Keys) != len(f.Keys) {
+					t.Errorf("%d: %d keys, want %d", f.StartTS, len(x.Keys), len(f.Keys))
+				}
+				for _, k := range x.Keys {
+					want := key
+					if f.CommittedPrimary && string(k.Key) == string(f.Primary) {
+						want = report.KeyCommitted
 					}
-					x := l.Txns[i]
-					state, commit, key := left(f)
-					// The largest min_commit_ts of all keys decides; the writer noted that of the
-					// primary.
-					if x.State != state || f.Async != x.Async ||
-						(commit == 0) != (x.CommitTS == 0) || x.CommitTS < commit ||
-						f.CommittedPrimary && x.CommitTS != commit {
-						t.Errorf("%d: %s at %s, want %s at %s", f.StartTS, x.State, x.CommitTS,
-							state, commit)
-					}
-					if f.Primary != nil && x.Txn.Primary != string(f.Primary) {
-						t.Errorf("%d: primary %X, want %X", f.StartTS, x.Txn.Primary, f.Primary)
-					}
-					if len(x.Keys) != len(f.Keys) {
-						t.Errorf("%d: %d keys, want %d", f.StartTS, len(x.Keys), len(f.Keys))
-					}
-					for _, k := range x.Keys {
-						want := key
-						if f.CommittedPrimary && string(k.Key) == string(f.Primary) {
-							want = KeyCommitted
-						}
-						if !slices.ContainsFunc(f.Keys, func(b []byte) bool {
-							return string(b) == string(k.Key)
-						}) || k.State != want || k.RegionID == 0 {
-							t.Errorf("%d: key %s of region %d is %s, want %s", f.StartTS, k.Key,
-								k.RegionID, k.State, want)
-						}
+					if !slices.ContainsFunc(f.Keys, func(b []byte) bool {
+						return string(b) == string(k.Key)
+					}) || k.State != want || k.RegionID == 0 {
+						t.Errorf("%d: key %s of region %d is %s, want %s", f.StartTS, k.Key,
+							k.RegionID, k.State, want)
 					}
 				}
-				if l.OldestLock == nil || l.OldestLock.Txn.StartTS != oldest || l.TornAt != 0 {
-					t.Errorf("oldest lock %+v, want %s; torn at %s", l.OldestLock, oldest, l.TornAt)
-				}
-			})
-		}
+			}
+			if l.OldestLock == nil || l.OldestLock.Txn.StartTS != oldest || l.TornAt != 0 {
+				t.Errorf("oldest lock %+v, want %s; torn at %s", l.OldestLock, oldest, l.TornAt)
+			}
+		})
 	}
 }
 
@@ -145,7 +146,7 @@ func TestLimitsOfWholeClusters(t *testing.T) {
 		"multi4-dr-learner", "multi5-lost3", "multi3-dr-autosync"} {
 		t.Run(name, func(t *testing.T) {
 			stores := openAll(t, name)
-			l := limitsOf(t, stores, Options{})
+			l := limitsOf(t, stores)
 			facts := fixtures.Facts(t, name)
 			locked := map[mvcc.TS]bool{} // on any store, inside its regions
 			for _, s := range stores {
@@ -166,7 +167,7 @@ func TestLimitsOfWholeClusters(t *testing.T) {
 			open := 0
 			for _, x := range l.Txns {
 				delete(locked, x.Txn.StartTS)
-				if x.State == TxnBehind {
+				if x.State == report.TxnBehind {
 					continue
 				}
 				i := slices.IndexFunc(facts.Locks, func(f fixtures.Lock) bool {
@@ -175,7 +176,7 @@ func TestLimitsOfWholeClusters(t *testing.T) {
 				if i < 0 {
 					if !slices.ContainsFunc(facts.Undetermined, func(u fixtures.Undetermined) bool {
 						return mvcc.TS(u.StartTS) == x.Txn.StartTS && slices.ContainsFunc(x.Keys,
-							func(k TxnKeyAt) bool { return string(k.Key) == string(u.Key) })
+							func(k report.TxnKeyAt) bool { return string(k.Key) == string(u.Key) })
 					}) {
 						t.Errorf("%s transaction %s is nobody's: %+v", x.State, x.Txn.StartTS, x)
 					}
@@ -186,8 +187,8 @@ func TestLimitsOfWholeClusters(t *testing.T) {
 				// lift pessimistic locks, key by key.
 				f := facts.Locks[i]
 				want, commit, _ := left(f)
-				if x.State != want && !(want == TxnPending &&
-					x.State == TxnRolledBack) ||
+				if x.State != want && !(want == report.TxnPending &&
+					x.State == report.TxnRolledBack) ||
 					f.CommittedPrimary && x.CommitTS != commit {
 					t.Errorf("%d: %s at %s, want %s at %s", f.StartTS, x.State, x.CommitTS, want,
 						commit)
@@ -196,12 +197,12 @@ func TestLimitsOfWholeClusters(t *testing.T) {
 			if open < 3 || len(locked) > 0 {
 				t.Errorf("%d of what was left is open; locked and not named: %v", open, locked)
 			}
-			if l.ByState[TxnTorn]+l.ByState[TxnIncomplete]+
-				l.ByState[TxnUnknown] > 0 || l.TornAt != 0 || len(l.Absent) > 0 {
+			if l.ByState[report.TxnTorn]+l.ByState[report.TxnIncomplete]+
+				l.ByState[report.TxnUnknown] > 0 || l.TornAt != 0 || len(l.Absent) > 0 {
 				t.Errorf("%v, torn at %s, absent %v", l.ByState, l.TornAt, l.Absent)
 			}
 			for _, s := range stores {
-				if one := limitsOf(t, []*scan.Store{s}, Options{}); one.TornAt != 0 {
+				if one := limitsOf(t, []*scan.Store{s}); one.TornAt != 0 {
 					t.Errorf("store %d alone is torn at %s: %+v", s.Ident.StoreID, one.TornAt,
 						one.Txns[0])
 				}
@@ -217,7 +218,7 @@ func TestLimitsNewestCommit(t *testing.T) {
 	for _, name := range []string{"single-default", "single-levels", "single-lz4-ranges",
 		"single-titan", "multi3-dr-autosync", "multi5-lost3"} {
 		for _, s := range openAll(t, name) {
-			l := limitsOf(t, []*scan.Store{s}, Options{NoLogs: true})
+			l := limitsOf(t, []*scan.Store{s})
 			if newest, err := s.NewestCommit(); err != nil || newest != l.Stores[0].Newest {
 				t.Errorf("%s: newest %s, want %s, %v", name, l.Stores[0].Newest, newest, err)
 			}
@@ -251,38 +252,6 @@ func TestLimitsNewestCommit(t *testing.T) {
 	if exact < 40 {
 		t.Errorf("only %d regions are exact", exact)
 	}
-}
-
-// behind is a store on which one region stopped at a moment in the past: nothing that began after
-// it has reached it.
-type behind struct {
-	View
-	region uint64
-	since  mvcc.TS
-}
-
-func (b behind) hides(user []byte, start mvcc.TS) bool {
-	r, _, ok := b.Holder(user)
-	return ok && r.ID == b.region && start > b.since
-}
-
-func (b behind) WriteByStart(user []byte, start mvcc.TS) (mvcc.TS, mvcc.Write, bool, error) {
-	if b.hides(user, start) {
-		return 0, mvcc.Write{}, false, nil
-	}
-	return b.View.WriteByStart(user, start)
-}
-
-func (b behind) RollbackAt(user []byte, start mvcc.TS) (bool, error) {
-	if b.hides(user, start) {
-		return false, nil
-	}
-	return b.View.RollbackAt(user, start)
-}
-
-func (b behind) LockOf(user []byte) ([]mvcc.Lock, error) {
-	locks, err := b.View.LockOf(user)
-	return slices.DeleteFunc(locks, func(l mvcc.Lock) bool { return b.hides(user, l.StartTS) }), err
 }
 
 // An asynchronous copy stopped earlier for one region than for the others, for each region in turn:
@@ -344,41 +313,47 @@ func commits(t *testing.T, s *scan.Store) map[mvcc.TS]mvcc.TS {
 func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 	committed map[mvcc.TS]mvcc.TS) (torn, incomplete int) {
 	t.Helper()
-	survey, err := Local{s}.Survey(t.Context(), SurveyRequest{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	q := newInquiry([]rpc.Client{rpc.NewLocal("", Local{s})}, Options{})
-	one := q.addStore(0, survey)
-	hide := behind{one.View, region, since}
-	one.View = hide
-	one.Locks = slices.DeleteFunc(one.Locks, func(l txn.LockAt) bool {
-		return hide.hides(l.UserKey, l.Lock.StartTS)
-	})
-	one.Logged = slices.DeleteFunc(one.Logged, func(l LoggedLock) bool {
-		return hide.hides(l.UserKey, l.Lock.StartTS)
-	})
-	for k := range one.Pending {
-		if hide.hides([]byte(k.User), k.Start) {
-			delete(one.Pending, k)
-		}
+	finder := s.RegionFinder()
+	hides := func(user []byte, start mvcc.TS) bool {
+		return finder.ID(mvcc.LockKey(user)) == region && start > since
 	}
 	// What names a key of the region from outside of it, by transaction: all that can be known.
 	named := map[mvcc.TS]bool{}
-	names := func(l mvcc.Lock) {
+	isHidden := func(user []byte, l mvcc.Lock) bool {
 		for _, k := range append([][]byte{l.Primary}, l.Secondaries...) {
-			if !l.Pessimistic() && hide.hides(k, l.StartTS) {
+			if !l.Pessimistic() && hides(k, l.StartTS) && !hides(user, l.StartTS) {
 				named[l.StartTS] = true
 			}
 		}
+		return hides(user, l.StartTS)
 	}
-	for _, l := range one.Locks {
-		names(l.Lock)
+	// The reports and answers lack all that began after since in the region.
+	list := func(q report.UnfinishedQuery) ([]report.UnfinishedTxn, error) {
+		q.Prewrites = slices.DeleteFunc(q.Prewrites,
+			func(l txn.LockAt) bool { return isHidden(l.UserKey, l.Lock) })
+		var in report.Input
+		for o := (collect.Options{EachLockBelow: q.LocksBelow}); ; {
+			err := collect.Collect(t.Context(), s, &report.LineWriter{Add: in.Add}, o)
+			if err = errors.Join(err, in.Close()); err != nil {
+				return nil, err
+			}
+			in.Logged, in.Locks = nil, slices.DeleteFunc(in.Locks,
+				func(l *report.LockReport) bool { return isHidden(l.Key, l.Lock()) })
+			for i, a := range in.Answers[len(in.Answers)-len(o.Questions):] {
+				if at, _ := report.AskKey.Argument(o.Questions[i]); hides(at.Key, at.StartTS) {
+					report.AskKey.Value(a).Facts = nil
+				}
+			}
+			in.LoggedIsSample = false
+			txns, notes := decide.ListUnfinished(in, q)
+			if len(notes.Questions) == 0 {
+				return txns, nil
+			}
+			o = collect.Options{PlanID: "test", Questions: notes.ListQuestions()}
+		}
 	}
-	for _, l := range one.Logged {
-		names(l.Lock)
-	}
-	l, err := q.find(t.Context(), Input{Stores: []Store{one}})
+	l, err := Find(t.Context(), []rpc.Client{rpc.NewLocal("", local{s})},
+		Options{ListUnfinished: list})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -386,7 +361,7 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 	for _, x := range l.Txns {
 		start := x.Txn.StartTS
 		switch x.State {
-		case TxnTorn:
+		case report.TxnTorn:
 			if commit := committed[start]; !named[start] || commit != x.CommitTS {
 				t.Errorf("region %d: %s is torn at %s; it committed at %s", region, start,
 					x.CommitTS, commit)
@@ -396,13 +371,13 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 				lowest = x.CommitTS
 			}
 			for _, k := range x.Keys {
-				if (k.RegionID == region) != (k.State == KeyMissing) {
+				if (k.RegionID == region) != (k.State == report.KeyMissing) {
 					t.Errorf("region %d: %s, key of region %d: %s", region, start, k.RegionID,
 						k.State)
 				}
 			}
 			delete(named, start)
-		case TxnIncomplete:
+		case report.TxnIncomplete:
 			incomplete++
 			if !named[start] {
 				t.Errorf("region %d: %s is incomplete, and nothing names a key there", region,
@@ -435,16 +410,14 @@ func TestLimitsOfStrangers(t *testing.T) {
 		{[]*scan.Store{a, a}, nil, "it is store 1, and so is /data"},
 		{[]*scan.Store{a}, &report.PDReport{ClusterID: 1}, "PD to 1"},
 	} {
-		if _, err := findIn(context.Background(), c.stores, c.pd,
-			Options{}); !errors.Is(err, errs.ErrUsage) ||
+		if _, err := findIn(context.Background(), c.stores, c.pd); !errors.Is(err, errs.ErrUsage) ||
 			!strings.Contains(err.Error(), c.says) {
 			t.Errorf("%v, want %q", err, c.says)
 		}
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
-	if _, err := findIn(ctx, []*scan.Store{a}, nil, Options{}); !errors.Is(err,
-		context.Canceled) {
+	if _, err := findIn(ctx, []*scan.Store{a}, nil); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 }
@@ -456,17 +429,16 @@ func TestLoggedIsBounded(t *testing.T) {
 	const all = 5 * maxLoggedKeys
 	for i := range all {
 		start := mvcc.TS(1 + (i*7919)%all) // each once, in no order
-		g.add(LoggedLock{Lock: mvcc.Lock{StartTS: start}, Applied: true})
+		g.add(txn.LockAt{Lock: mvcc.Lock{StartTS: start}})
 		if len(g.applied) > 2*maxLoggedKeys {
 			t.Fatalf("%d are remembered", len(g.applied))
 		}
 	}
-	g.add(LoggedLock{Lock: mvcc.Lock{StartTS: 1}}) // waits: kept
 	got := map[mvcc.TS]bool{}
 	for _, l := range g.finish() {
 		got[l.Lock.StartTS] = true
 	}
-	if len(got) != maxLoggedKeys+1 || !got[1] || g.floor != all-maxLoggedKeys+1 {
+	if len(got) != maxLoggedKeys || g.floor != all-maxLoggedKeys+1 {
 		t.Errorf("%d remembered, floor %d", len(got), g.floor)
 	}
 	for ts := g.floor; ts <= all; ts++ {
@@ -476,9 +448,7 @@ func TestLoggedIsBounded(t *testing.T) {
 	}
 	// A transaction with more keys than the bound is kept all the same.
 	g = loggedPrewrites{}
-	g.add(LoggedLock{Lock: mvcc.Lock{StartTS: 9,
-		Secondaries: make([][]byte, 3*maxLoggedKeys)},
-		Applied: true})
+	g.add(txn.LockAt{Lock: mvcc.Lock{StartTS: 9, Secondaries: make([][]byte, 3*maxLoggedKeys)}})
 	if n := len(g.finish()); n != 1 || g.floor != 0 {
 		t.Errorf("%d, floor %d", n, g.floor)
 	}
@@ -497,7 +467,7 @@ func TestNewestLogged(t *testing.T) {
 		if d.Applied <= d.Truncated {
 			continue
 		}
-		newest, whole, err := newestLogged(s, LogRange{r.ID, d.Truncated, d.Applied})
+		newest, whole, err := newestLogged(s, logRange{r.ID, d.Truncated, d.Applied})
 		want := mvcc.TS(0)
 		e2 := s.Raft.Entries(r.ID, d.Truncated+1, d.Applied+1, func(e raftstate.Entry) error {
 			cmd, err := raftstate.Decode(e)
@@ -512,7 +482,7 @@ func TestNewestLogged(t *testing.T) {
 		if err != nil || e2 != nil || !whole || newest != want {
 			t.Errorf("region %d: %s, want %s, whole %v, %v, %v", r.ID, newest, want, whole, err, e2)
 		}
-		if _, whole, err := newestLogged(s, LogRange{r.ID, 0, d.Applied}); err != nil || whole {
+		if _, whole, err := newestLogged(s, logRange{r.ID, 0, d.Applied}); err != nil || whole {
 			t.Errorf("region %d: the log begins at %d, and all before is said to be there (%v)",
 				r.ID, d.Truncated, err)
 		}
@@ -520,11 +490,16 @@ func TestNewestLogged(t *testing.T) {
 }
 
 // findIn is Find for stores that this process has opened, with their raft stores.
-func findIn(ctx context.Context, stores []*scan.Store, pd *report.PDReport,
-	o Options) (*Limits, error) {
-	var sources []rpc.Client
+func findIn(ctx context.Context, stores []*scan.Store, pd *report.PDReport) (*Limits, error) {
+	var clients []rpc.Client
 	for _, s := range stores {
-		sources = append(sources, rpc.NewLocal(s.Layout.Dir, Local{s}))
+		clients = append(clients, rpc.NewLocal(s.Layout.Dir, local{s}))
 	}
-	return Find(ctx, sources, pd, o)
+	var reports repair.Reports = func(o collect.Options, w io.Writer) (err error) {
+		for _, s := range stores {
+			err = errors.Join(err, collect.Collect(ctx, s, w, o))
+		}
+		return err
+	}
+	return Find(ctx, clients, Options{PD: pd, ListUnfinished: reports.ListUnfinished})
 }

@@ -2,15 +2,16 @@ package tsbounds
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
-	"github.com/tikv-repair/tikv-repair/core/txn"
+	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // Limits is the evidence for the choice of a time T to return to: the newest commit of each region,
@@ -28,11 +29,11 @@ type Limits struct {
 	Differ []ReplicaGap `json:"replicas_differ"`
 	// OldestLock is the transaction with the smallest start_ts of those that hold a lock; nil: no
 	// lock was found. See LocksBelow.
-	OldestLock *TxnLimit `json:"oldest_lock,omitempty"`
+	OldestLock *report.UnfinishedTxn `json:"oldest_lock,omitempty"`
 	// Txns are the transactions that are not finished everywhere: the worst state first, then by
 	// start_ts. ByState counts them.
-	Txns    []TxnLimit       `json:"transactions"`
-	ByState map[TxnState]int `json:"transactions_by_state"`
+	Txns    []report.UnfinishedTxn  `json:"transactions"`
+	ByState map[report.TxnState]int `json:"transactions_by_state"`
 	// TornAt is the smallest commit_ts of a torn transaction: data at this T or later is proven to
 	// be incomplete. 0: no torn transaction was found, which proves nothing.
 	TornAt   mvcc.TS `json:"torn_at,omitempty"`
@@ -42,8 +43,6 @@ type Limits struct {
 	LogFloor mvcc.TS `json:"log_floor,omitempty"`
 	// LocksBelow: only locks of transactions that began before it were read. 0: all were read.
 	LocksBelow mvcc.TS `json:"locks_below,omitempty"`
-	// NoLogs: the raft logs were not read.
-	NoLogs bool `json:"no_logs,omitempty"`
 	// Unreadable are parts of logs that could not be looked at, in sentences.
 	Unreadable []string  `json:"unreadable,omitempty"`
 	PD         *PDLimits `json:"pd,omitempty"`
@@ -107,151 +106,75 @@ type PDLimits struct {
 	DRReserve      string  `json:"dr_state_reserve,omitempty"`
 }
 
-// View looks up records of one store before the repair. All keys are raw user keys.
-type View interface {
-	// WriteByStart finds the commit record of the transaction that began at start. RollbackAt tells
-	// whether that transaction is rolled back at the key. LockOf returns the locks of the key.
-	WriteByStart(user []byte, start mvcc.TS) (commit mvcc.TS, w mvcc.Write, found bool, err error)
-	RollbackAt(user []byte, start mvcc.TS) (bool, error)
-	LockOf(user []byte) ([]mvcc.Lock, error)
-	// Holder returns the region that holds a key on this store, and its applied index.
-	Holder(user []byte) (r raftstate.Region, applied uint64, ok bool)
-	// NewestLogged returns the largest commit_ts in the stored log entries of (from, to]. The
-	// second result is true if all of them are stored and decode.
-	NewestLogged(region, from, to uint64) (newest mvcc.TS, complete bool, err error)
-}
-
-// Store is the input of combine for one store.
-type Store struct {
-	StoreLimits
-	View View
-	// Locks are all locks in the data, Logged the locks that the stored log entries write.
-	Locks  []txn.LockAt
-	Logged []LoggedLock
-	// Pending are the write records in unapplied log entries.
-	Pending map[KeyStart]PendingWrite
-	// PeerStores are the stores named by the descriptors of the regions.
-	PeerStores []uint64
-	// Unreadable are parts of logs that could not be looked at, in sentences.
-	Unreadable []string
-}
-
-// LoggedLock is a prewrite that a log entry holds.
-type LoggedLock struct {
-	UserKey []byte
-	Lock    mvcc.Lock // without its value
-	Applied bool      // by this store
-}
-
-// KeyStart names the record of one transaction at one key.
-type KeyStart struct {
-	User  string // raw bytes
-	Start mvcc.TS
-}
-
-// PendingWrite is a write record in an unapplied log entry. CommitTS 0: a rollback.
-type PendingWrite struct {
-	CommitTS mvcc.TS
-	Type     byte
-}
-
-// Input of combine.
-type Input struct {
-	Stores []Store
-	// CommitOf searches the data of all stores for the commit_ts of the transaction that began at
-	// start. If it is nil, there is no such search.
-	CommitOf func(start mvcc.TS) (mvcc.TS, error)
-	PD       *report.PDReport // nil: not given
-	LogFloor mvcc.TS
-	NoLogs   bool
-	Settled  mvcc.TS // see Options
-}
-
-// combine combines the evidence of the stores of one cluster. Its errors come from a View.
-func combine(in Input) (*Limits, error) {
-	l := &Limits{Stores: []StoreLimits{}, Differ: []ReplicaGap{}, Txns: []TxnLimit{},
-		ByState: map[TxnState]int{}, LogFloor: in.LogFloor, NoLogs: in.NoLogs, Words: []string{}}
-	absent := map[uint64]bool{}
-	for _, s := range in.Stores {
+// newLimits sums up the surveys of the stores. The entries of Differ have no commits yet.
+func newLimits(surveys []*survey, pd *report.PDReport) *Limits {
+	l := &Limits{Differ: []ReplicaGap{}, ByState: map[report.TxnState]int{}}
+	absent, replicas := map[uint64]bool{}, map[uint64][]ReplicaIndex{}
+	for _, s := range surveys {
 		l.Stores = append(l.Stores, s.StoreLimits)
 		l.Unreadable = append(l.Unreadable, s.Unreadable...)
+		if s.Cut != 0 { // the lowest one leaves each transaction with all its locks, or none
+			l.LocksBelow = min(cmp.Or(l.LocksBelow, s.Cut), s.Cut)
+		}
 		for _, id := range s.PeerStores {
 			absent[id] = true
 		}
+		for _, r := range s.Regions {
+			replicas[r.RegionID] = append(replicas[r.RegionID], ReplicaIndex{s.StoreID, r.Applied})
+		}
 	}
-	for _, s := range in.Stores {
+	for _, s := range surveys {
 		delete(absent, s.StoreID)
 	}
-	if p := in.PD; p != nil {
-		l.PD = &PDLimits{ConsistentTS: p.ConsistentTS, ConsistentTime: p.ConsistentTS.RFC3339(),
-			ConsistentWhy: p.ConsistentWhy, MinResolvedTS: p.MinResolvedTS,
-			DRState: p.DRState, DRReserve: p.DRReserve}
-		for _, s := range p.Stores {
-			if s.TiFlash() {
-				// TiFlash has only learners, so the operator need not give its stores.
-				delete(absent, s.ID)
-			}
+	if pd != nil {
+		l.PD = &PDLimits{ConsistentTS: pd.ConsistentTS, ConsistentTime: pd.ConsistentTS.RFC3339(),
+			ConsistentWhy: pd.ConsistentWhy, MinResolvedTS: pd.MinResolvedTS,
+			DRState: pd.DRState, DRReserve: pd.DRReserve}
+		for _, id := range pdstate.TiFlashIDs(pd.Stores) {
+			delete(absent, id) // TiFlash has only learners, so the operator need not give its stores
 		}
 	}
 	l.Absent = slices.Sorted(maps.Keys(absent))
-	if err := l.findDifferences(in.Stores); err != nil {
-		return nil, err
-	}
-	if err := l.findUnfinishedTxns(in); err != nil {
-		return nil, err
-	}
-	l.addConclusions(in)
-	return l, nil
-}
-
-// findDifferences fills Differ with the regions whose replicas have different applied indexes. It
-// reads the entries between these indexes to find their newest commit.
-func (l *Limits) findDifferences(stores []Store) error {
-	type replica struct {
-		store  *Store
-		region *RegionLimits
-	}
-	if len(stores) < 2 {
-		return nil
-	}
-	byID := map[uint64][]replica{}
-	for i := range stores {
-		for j := range stores[i].Regions {
-			r := &stores[i].Regions[j]
-			byID[r.RegionID] = append(byID[r.RegionID], replica{&stores[i], r})
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(byID)) {
-		replicas := byID[id]
-		// Applied entries are committed, so the log of the replica that has applied most is right.
-		// Another log may hold replaced entries above its applied index, so it is read later.
-		slices.SortStableFunc(replicas, func(a, b replica) int {
-			return cmp.Compare(b.region.Applied, a.region.Applied)
-		})
-		low, high := replicas[len(replicas)-1].region.Applied, replicas[0].region.Applied
-		if low == high {
-			continue
-		}
-		diff := ReplicaGap{RegionID: id, Partial: true, Entries: high - low}
-		for _, r := range replicas {
-			diff.Replicas = append(diff.Replicas, ReplicaIndex{r.store.StoreID, r.region.Applied})
-		}
-		slices.SortFunc(diff.Replicas, func(a, b ReplicaIndex) int {
+	for _, id := range slices.Sorted(maps.Keys(replicas)) {
+		r := replicas[id]
+		slices.SortFunc(r, func(a, b ReplicaIndex) int {
 			return cmp.Or(cmp.Compare(b.Applied, a.Applied), cmp.Compare(a.StoreID, b.StoreID))
 		})
-		for _, r := range replicas {
-			newest, complete, err := r.store.View.NewestLogged(id, low, high)
+		if n := r[0].Applied - r[len(r)-1].Applied; n > 0 {
+			l.Differ = append(l.Differ,
+				ReplicaGap{RegionID: id, Replicas: r, Entries: n, Partial: true})
+		}
+	}
+	return l
+}
+
+// readDifferences finds the newest commit in the entries of Differ. stores are those of l.Stores.
+//
+// Applied entries are committed, so the log of the replica that has applied most is right. Another
+// log may hold replaced entries above its applied index, so it is read only if entries are missing.
+func (l *Limits) readDifferences(ctx context.Context, stores []rpc.Client) error {
+	for rank := range stores {
+		ranges, gaps := map[uint64][]logRange{}, map[uint64][]*ReplicaGap{}
+		for i := range l.Differ {
+			if g := &l.Differ[i]; g.Partial && rank < len(g.Replicas) {
+				store, last := g.Replicas[rank].StoreID, g.Replicas[0].Applied
+				ranges[store] = append(ranges[store], logRange{g.RegionID, last - g.Entries, last})
+				gaps[store] = append(gaps[store], g)
+			}
+		}
+		for i, s := range l.Stores {
+			if ranges[s.StoreID] == nil {
+				continue
+			}
+			answers, err := askLogs.Of(ctx, stores[i], ranges[s.StoreID])
 			if err != nil {
 				return err
 			}
-			diff.Newest = max(diff.Newest, newest)
-			if complete {
-				diff.Partial = false
-				break
+			for j, g := range gaps[s.StoreID] {
+				g.Newest, g.Partial = max(g.Newest, answers[j].Newest), !answers[j].Complete
+				g.NewestTime = g.Newest.RFC3339()
 			}
 		}
-		diff.NewestTime = diff.Newest.RFC3339()
-		l.Differ = append(l.Differ, diff)
 	}
 	slices.SortStableFunc(l.Differ, func(a, b ReplicaGap) int {
 		return cmp.Compare(b.Newest, a.Newest)
@@ -259,35 +182,50 @@ func (l *Limits) findDifferences(stores []Store) error {
 	return nil
 }
 
+// setTxns sets Txns, ByState, TornAt and OldestLock.
+func (l *Limits) setTxns(txns []report.UnfinishedTxn) {
+	l.Txns = txns
+	for i := range txns {
+		t := &txns[i]
+		l.ByState[t.State]++
+		if t.State == report.TxnTorn && (l.TornAt == 0 || t.CommitTS < l.TornAt) {
+			l.TornAt, l.TornTime = t.CommitTS, t.CommitTime
+		}
+		if t.Locks > 0 && (l.OldestLock == nil || t.Txn.StartTS < l.OldestLock.Txn.StartTS) {
+			l.OldestLock = t
+		}
+	}
+}
+
 // addConclusions writes the conclusions, the most important first.
-func (l *Limits) addConclusions(in Input) {
+func (l *Limits) addConclusions(pd *report.PDReport, settled mvcc.TS) {
 	say := func(format string, args ...any) {
 		l.Words = append(l.Words, fmt.Sprintf(format, args...))
 	}
-	if in.Settled != 0 {
+	if settled != 0 {
 		say("TiKV runs, so replicas differ and transactions are open; commits after %s were not "+
-			"checked for missing keys", in.Settled.RFC3339())
+			"checked for missing keys", settled.RFC3339())
 	}
-	if n := l.ByState[TxnTorn]; n > 0 {
+	if n := l.ByState[report.TxnTorn]; n > 0 {
 		say("T at or above %s (%s) is proven to be inconsistent: %s committed in one region and "+
 			"missing in another", l.TornAt, l.TornTime,
 			humanize.Plural(n, "transaction is", "transactions are"))
 		say("an earlier T may be inconsistent, too, because not every partially committed " +
 			"transaction leaves a trace: recover and reset find a recovery point with " +
 			"--to-ts consistent")
-		hasSafePoint := in.PD != nil && in.PD.SafePoint != 0 && !in.PD.SafePointUnsure
-		gcNeverRan := in.PD != nil && in.PD.GCNeverRan
+		hasSafePoint := pd != nil && pd.SafePoint != 0 && !pd.SafePointUnsure
+		gcNeverRan := pd != nil && pd.GCNeverRan
 		if !hasSafePoint && !gcNeverRan {
 			say("the GC safe point is not known: garbage collection may have removed the " +
 				"missing records")
 		}
 	}
-	if n := l.ByState[TxnIncomplete]; n > 0 {
+	if n := l.ByState[report.TxnIncomplete]; n > 0 {
 		say("%s locked in one region and missing in another: they did not commit, or that region "+
 			"is missing the end of its log", humanize.Plural(n, "transaction is",
 			"transactions are"))
 	}
-	if n := l.ByState[TxnUnknown]; n > 0 {
+	if n := l.ByState[report.TxnUnknown]; n > 0 {
 		say("%s not decided by these stores", humanize.Plural(n, "transaction is",
 			"transactions are"))
 	}
@@ -319,10 +257,14 @@ func (l *Limits) addConclusions(in Input) {
 			"they have is not included", humanize.IDs(l.Absent))
 	}
 	l.addPDConclusions(say)
-	if p := in.PD; p != nil && p.ConsistentTS != 0 && p.SafePoint > p.ConsistentTS {
+	if pd != nil && pd.ConsistentTS != 0 && pd.SafePoint > pd.ConsistentTS {
 		say("the GC safe point %s (%s) is above that time: GC may have deleted its rows, also all "+
 			"rows of a table that was dropped since; recover --dry-run looks for traces of that",
-			p.SafePoint, p.SafePoint.RFC3339())
+			pd.SafePoint, pd.SafePoint.RFC3339())
+	}
+	if l.LocksBelow != 0 {
+		say("only the locks of transactions that started before %s = %s were read: --memory is "+
+			"too small for all locks", l.LocksBelow, l.LocksBelow.RFC3339())
 	}
 }
 

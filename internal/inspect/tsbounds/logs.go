@@ -3,6 +3,7 @@ package tsbounds
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,27 +17,39 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file reads the raft logs of one store for its Survey. The logs show transactions that the
-// lock column family does not: prewrites whose locks are gone, and writes that are not applied yet.
+// This file reads the raft logs of one store. Their applied entries show transactions that the lock
+// column family does not: prewrites whose locks are gone.
 
-// maxLoggedKeys is how many keys of applied prewrites in the raft logs of one store are remembered.
-// The newest transactions are kept. Each key is looked up in every store.
+// maxLoggedKeys is how many keys of such prewrites are looked up.
 const maxLoggedKeys = 20_000
 
-// loggedPrewrites has the prewrites that were found in log entries.
+// loggedPrewrites has the prewrites of the newest transactions in applied log entries.
 type loggedPrewrites struct {
-	unapplied []LoggedLock // never pruned
-	// applied has the prewrites of applied entries. prune keeps those of the newest transactions.
-	applied []LoggedLock
+	applied []txn.LockAt
 	keys    int     // number of keys in applied
 	floor   mvcc.TS // prewrites of older transactions may have been pruned
 }
 
-func (g *loggedPrewrites) add(l LoggedLock) {
-	if !l.Applied {
-		g.unapplied = append(g.unapplied, l)
-		return
+// joinPrewrites joins the prewrites of all stores, each once.
+func joinPrewrites(surveys []*survey) *loggedPrewrites {
+	type keyStart struct {
+		key   string
+		start mvcc.TS
 	}
+	g, has := new(loggedPrewrites), map[keyStart]bool{}
+	for _, s := range surveys {
+		g.floor = max(g.floor, s.LogFloor)
+		for _, l := range s.Prewrites {
+			if k := (keyStart{string(l.UserKey), l.Lock.StartTS}); !has[k] {
+				has[k] = true
+				g.add(l)
+			}
+		}
+	}
+	return g
+}
+
+func (g *loggedPrewrites) add(l txn.LockAt) {
 	g.applied = append(g.applied, l)
 	g.keys += keyCount(l)
 	if g.keys > 2*limits.Of(maxLoggedKeys) { // twice the limit, so that prune sorts only rarely
@@ -45,12 +58,12 @@ func (g *loggedPrewrites) add(l LoggedLock) {
 }
 
 // keyCount counts the keys that a prewrite names: its own, and the secondary ones.
-func keyCount(l LoggedLock) int { return 1 + len(l.Lock.Secondaries) }
+func keyCount(l txn.LockAt) int { return 1 + len(l.Lock.Secondaries) }
 
 // prune drops the prewrites of the oldest transactions, down to maxLoggedKeys keys. It always keeps
 // the newest prewrite.
 func (g *loggedPrewrites) prune() {
-	slices.SortStableFunc(g.applied, func(a, b LoggedLock) int {
+	slices.SortStableFunc(g.applied, func(a, b txn.LockAt) int {
 		return cmp.Compare(b.Lock.StartTS, a.Lock.StartTS)
 	})
 	keys := 0
@@ -67,16 +80,16 @@ func (g *loggedPrewrites) prune() {
 }
 
 // finish prunes for the last time, and returns all prewrites that are left.
-func (g *loggedPrewrites) finish() []LoggedLock {
+func (g *loggedPrewrites) finish() []txn.LockAt {
 	if g.keys > limits.Of(maxLoggedKeys) {
 		g.prune()
 	}
-	return append(g.unapplied, g.applied...)
+	return g.applied
 }
 
-// readLog reads the raft log of one region. It collects all prewrites, and the commits and
-// rollbacks of unapplied entries. newest is the largest commit_ts in unapplied entries.
-func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err error) {
+// readLog reads the raft log of one region. It collects the prewrites of applied entries. newest
+// is the largest commit_ts in unapplied entries.
+func (v *surveyor) readLog(region uint64, out *survey) (newest mvcc.TS, err error) {
 	d := v.indexes[region]
 	undecodable := 0
 	var unapplied raftstate.Facts
@@ -89,15 +102,11 @@ func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err erro
 			}
 			if e.Index > d.Applied {
 				unapplied.Add(&cmd)
+				return nil
 			}
 			for i := range cmd.Requests {
-				q := &cmd.Requests[i]
-				switch {
-				case q.Op != raftstate.OpPut:
-				case q.CF == scan.CFLock:
-					v.addPrewrite(q, e.Index <= d.Applied)
-				case q.CF == scan.CFWrite && e.Index > d.Applied:
-					out.Pending = appendPending(out.Pending, q)
+				if q := &cmd.Requests[i]; q.Op == raftstate.OpPut && q.CF == scan.CFLock {
+					v.addPrewrite(q)
 				}
 			}
 			return nil
@@ -118,7 +127,7 @@ func (v *surveyor) readLog(region uint64, out *Survey) (newest mvcc.TS, err erro
 
 // addPrewrite remembers the locks of one request. It skips locks that do not decode: the command
 // check reports them.
-func (v *surveyor) addPrewrite(q *raftstate.Request, applied bool) {
+func (v *surveyor) addPrewrite(q *raftstate.Request) {
 	user, _, err := mvcc.DecodeBytes(q.Key)
 	if err != nil {
 		return
@@ -128,41 +137,32 @@ func (v *surveyor) addPrewrite(q *raftstate.Request, applied bool) {
 		return
 	}
 	for _, l := range locks {
-		if l.Pessimistic() {
-			continue
+		if !l.Pessimistic() {
+			v.prewrites.add(txn.LockAt{UserKey: bytes.Clone(user), Lock: txn.WithoutValue(l)})
 		}
-		v.prewrites.add(LoggedLock{UserKey: bytes.Clone(user), Lock: txn.WithoutValue(l),
-			Applied: applied})
 	}
 }
 
-// appendPending appends the commit or rollback that an unapplied put would add.
-func appendPending(to []Pending, q *raftstate.Request) []Pending {
-	user, end, err := mvcc.DecodeBytes(q.Key)
-	if err != nil || len(end) != 8 {
-		return to
+// logRange names the raft log entries (From, To] of a region.
+type logRange struct{ Region, From, To uint64 }
+
+// logAnswer has the results of newestLogged.
+type logAnswer struct {
+	Newest   mvcc.TS
+	Complete bool
+}
+
+func (l local) readRanges(_ context.Context, ranges []logRange) (a []logAnswer, err error) {
+	a = make([]logAnswer, len(ranges))
+	for i := 0; i < len(ranges) && err == nil; i++ {
+		a[i].Newest, a[i].Complete, err = newestLogged(l.store, ranges[i])
 	}
-	user, ts := bytes.Clone(user), mvcc.KeyTS(end)
-	w, err := mvcc.ParseWrite(q.Value)
-	switch {
-	case err != nil:
-		return to
-	case w.Type == mvcc.WriteRollback:
-		// A Pending without a CommitTS is a rollback.
-		return append(to, Pending{AtKey: txn.AtKey{Key: user, Start: w.StartTS}})
-	case w.OverlappedRollback:
-		// This commit record also stands for the rollback of another transaction, whose start_ts
-		// equals the commit_ts.
-		to = append(to, Pending{AtKey: txn.AtKey{Key: user, Start: ts}})
-	}
-	return append(to,
-		Pending{txn.AtKey{Key: user, Start: w.StartTS},
-			PendingWrite{CommitTS: ts, Type: w.Type}})
+	return a, err
 }
 
 // newestLogged returns the largest commit_ts in a range of log entries. complete is false if
 // entries are missing or do not decode, or if an entry ingests a file, which may hold any commit.
-func newestLogged(s *scan.Store, r LogRange) (newest mvcc.TS, complete bool, err error) {
+func newestLogged(s *scan.Store, r logRange) (newest mvcc.TS, complete bool, err error) {
 	var f raftstate.Facts
 	complete = true
 	next := r.From + 1

@@ -1,12 +1,9 @@
 package tsbounds
 
 import (
-	"fmt"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
-	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
 // What does not fit goes by whole transactions, the youngest first; where one transaction is too
@@ -19,22 +16,18 @@ func TestOldestLocks(t *testing.T) {
 		cut    mvcc.TS
 	}{
 		{[]mvcc.TS{5, 6, 7}, 3, 3, 0},
-		{[]mvcc.TS{5, 6, 7, 8}, 0, 4, 0},
+		{[]mvcc.TS{5, 6, 7, 8}, 0, 0, 0},
 		{[]mvcc.TS{8, 5, 7, 6, 9}, 4, 2, 7},
 		{[]mvcc.TS{8, 5, 7, 6, 9, 4, 3, 10}, 4, 4, 7},
 		{[]mvcc.TS{5, 6, 6, 6, 6, 6, 5}, 4, 2, 6},
 		{[]mvcc.TS{5, 5, 5, 5, 5, 5}, 4, 0, 5},
 	} {
 		o := oldestLocks{most: c.most}
-		for i, start := range c.starts {
-			l := mvcc.Lock{Type: mvcc.LockPut, Primary: []byte("p"), StartTS: start}
-			if err := o.add(scan.LockAt{User: fmt.Appendf(nil, "k%d", i),
-				Raw: records.Lock(l)}); err != nil {
-				t.Fatal(err)
-			}
+		for _, start := range c.starts {
+			o.add(start)
 		}
-		if len(o.locks) != c.kept || o.cut != c.cut {
-			t.Errorf("%v, at most %d: %d kept, cut %d; want %d, %d", c.starts, c.most, len(o.locks),
+		if len(o.starts) != c.kept || o.cut != c.cut {
+			t.Errorf("%v, at most %d: %d kept, cut %d; want %d, %d", c.starts, c.most, len(o.starts),
 				o.cut, c.kept, c.cut)
 		}
 	}

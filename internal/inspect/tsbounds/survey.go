@@ -14,87 +14,60 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Local is one store's side of Find, which computes the timestamps T to which a cluster can be
-// rewound. It runs on the host of the store. Find first calls Survey, to learn how far each replica
-// reaches and which transactions are open. Then it calls LookUp for details, such as whether such a
-// transaction has committed.
-type Local struct{ Store *scan.Store }
+// The questions of Find to a store. They and their answers hold no value of a row.
+var (
+	askSurvey = rpc.New("limits/survey", local.survey).Checked(rpc.NotNil)
+	askLogs   = rpc.New("limits/logs", local.readRanges).Checked(rpc.OneEach)
+)
+
+// local answers them on the host of a store.
+type local struct{ store *scan.Store }
 
 // Attach lets a store answer the questions of Find. The store must be opened with its raft store.
-func Attach(to *rpc.Local, s *scan.Store) { to.Attach(Local{s}) }
+func Attach(to *rpc.Local, s *scan.Store) { to.Attach(local{s}) }
 
-// Survey returns the store's replicas, their newest commits, their locks, and the prewrites in
-// their raft logs. For the commits, it reads the write-ahead logs and the properties of the SSTs.
-// It reads an entire SST only if its properties cannot be trusted.
-func (l Local) Survey(ctx context.Context, r SurveyRequest) (*Survey, error) {
-	v, err := newSurveyor(l.Store)
-	if err != nil {
-		return nil, err
-	}
-	return v.survey(ctx, r)
+// survey is the first answer of a store.
+type survey struct {
+	ClusterID uint64
+	StoreLimits
+	// Cut is set if the locks do not fit into memory: those of transactions that began before it do.
+	Cut mvcc.TS
+	// Prewrites are those of the applied log entries, of transactions from LogFloor on.
+	Prewrites  []txn.LockAt
+	LogFloor   mvcc.TS
+	PeerStores []uint64 // the stores that the descriptors of the replicas name
+	Unreadable []string // a sentence for each part of a log that could not be read
 }
 
-// LookUp searches for the records of transactions at given keys (q.Keys), the newest commit in
-// ranges of raft logs (q.Logs), and the commits of given start_ts at any key (q.Starts). The
-// answers have the order of the questions.
-func (l Local) LookUp(ctx context.Context, q Questions) (a *Answers, err error) {
-	a = new(Answers)
-	if a.Keys, err = l.Store.LookUp(ctx, q.Keys); err != nil {
-		return nil, err
-	}
-	for _, r := range q.Logs {
-		newest, complete, err := newestLogged(l.Store, r)
-		if err != nil {
-			return nil, err
-		}
-		a.Logs = append(a.Logs, LogAnswer{newest, complete})
-	}
-	a.Commits, err = l.Store.FindCommits(q.Starts, 0, q.Until)
-	return a, err
-}
+// Locate implements rpc.Located.
+func (s *survey) Locate(h rpc.Host) { s.Dir = h.String() }
 
-// The memory limit divided by memoryPerLock is the number of locks that a survey keeps. A lock
+// The memory limit divided by memoryPerLock is the number of locks that the planner gets. A lock
 // takes about 2 KiB, with the records found for its transaction. All locks together may use an
 // eighth of the memory.
 const memoryPerLock = 8 * 2048
 
-// oldestLocks keeps as many locks of the oldest transactions as fit.
+// oldestLocks finds the oldest transactions whose locks fit into memory.
 type oldestLocks struct {
 	most int     // number of locks; 0: no limit
-	cut  mvcc.TS // only transactions that started before cut are kept; 0: all are
-	// locks are the locks that add has kept, without their values.
-	locks []txn.LockAt
+	cut  mvcc.TS // the transactions that started before cut fit; 0: all do
+	// starts has the start_ts of each of their locks.
+	starts []mvcc.TS
 }
 
-// add takes one record of the lock column family, which has several locks if it is shared. If there
-// are too many locks then, it lowers cut and drops the newer half.
-func (o *oldestLocks) add(l scan.LockAt) error {
-	locks, _, err := mvcc.ParseLocks(l.Raw)
-	if err != nil {
-		return err
+// add takes one lock. If there are too many locks then, it lowers cut and drops the newer half.
+func (o *oldestLocks) add(start mvcc.TS) {
+	if o.most == 0 || o.cut != 0 && start >= o.cut {
+		return
 	}
-	for _, one := range locks {
-		if o.cut == 0 || one.StartTS < o.cut {
-			o.locks = append(o.locks,
-				txn.LockAt{UserKey: l.User, Lock: txn.WithoutValue(one), Shared: l.Shared})
-		}
+	if o.starts = append(o.starts, start); len(o.starts) > o.most {
+		slices.Sort(o.starts)
+		o.cut = o.starts[o.most/2]
+		o.starts = o.starts[:slices.Index(o.starts, o.cut)] // all locks of a transaction, or none
 	}
-	if o.most > 0 && len(o.locks) > o.most {
-		starts := make([]mvcc.TS, len(o.locks))
-		for i := range o.locks {
-			starts[i] = o.locks[i].Lock.StartTS
-		}
-		slices.Sort(starts)
-		o.cut = starts[o.most/2]
-		// Drop all locks of a transaction or none.
-		o.locks = slices.DeleteFunc(o.locks, func(l txn.LockAt) bool {
-			return l.Lock.StartTS >= o.cut
-		})
-	}
-	return nil
 }
 
-// surveyor is the state of one Local.Survey. newSurveyor fills it with the replicas that hold data.
+// surveyor is the state of one local.survey. newSurveyor fills it with the replicas that hold data.
 type surveyor struct {
 	store  *scan.Store
 	finder scan.RegionFinder // for the regions in indexes
@@ -128,31 +101,32 @@ func newSurveyor(s *scan.Store) (*surveyor, error) {
 	return v, nil
 }
 
-// survey collects the replicas, their locks and their newest commits. Unless o.NoLogs is set, it
-// also reads their raft logs.
-func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error) {
-	s := v.store
-	out := &Survey{ClusterID: s.Ident.ClusterID, StoreLimits: StoreLimits{
-		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Regions: []RegionLimits{}}}
-	out.Replicas = slices.Grow(out.Replicas, len(v.indexes))
-	for r := range v.finder.Regions() {
-		d := r.State.Region
-		out.Replicas = append(out.Replicas, Replica{Applied: v.indexes[r.ID].Applied,
-			Region: raftstate.Region{ID: d.ID, StartKey: d.StartKey, EndKey: d.EndKey,
-				Epoch: d.Epoch}})
+// survey returns the store's replicas, their newest commits, and the prewrites in their raft logs.
+// For the commits, it reads the write-ahead logs and the properties of the SSTs. It reads an entire
+// SST only if its properties cannot be trusted. memory is the store's share of Options.Memory.
+func (l local) survey(ctx context.Context, memory int64) (*survey, error) {
+	s := l.store
+	v, err := newSurveyor(s)
+	if err != nil {
+		return nil, err
 	}
-	kept := oldestLocks{most: int(cmp.Or(o.Memory, s.Memory()) / memoryPerLock)}
-	err := s.EachLock(func(l scan.LockAt) error {
-		if _, ok := v.finder.Find(mvcc.LockKey(l.User)); !ok {
+	out := &survey{ClusterID: s.Ident.ClusterID, StoreLimits: StoreLimits{
+		StoreID: s.Ident.StoreID, Dir: s.Layout.Dir, Regions: []RegionLimits{}}}
+	fitting := oldestLocks{most: int(cmp.Or(memory, s.Memory()) / memoryPerLock)}
+	err = s.EachLock(func(at scan.LockAt) error {
+		if _, ok := v.finder.Find(mvcc.LockKey(at.User)); !ok {
 			return nil // a leftover of a region that this store no longer has
 		}
 		out.LockedKeys++
-		return kept.add(l)
+		for _, lock := range at.Locks {
+			fitting.add(lock.StartTS)
+		}
+		return nil
 	})
 	if err != nil {
 		return nil, err
 	}
-	out.Locks, out.Cut = kept.locks, kept.cut
+	out.Cut = fitting.cut
 	bounds, err := s.NewestByRegion(ctx, v.finder)
 	if err != nil {
 		return nil, err
@@ -178,15 +152,13 @@ func (v *surveyor) survey(ctx context.Context, o SurveyRequest) (*Survey, error)
 				out.PeerStores = append(out.PeerStores, p.StoreID)
 			}
 		}
-		if !o.NoLogs {
-			if one.NewestWaiting, err = v.readLog(r.ID, out); err != nil {
-				return nil, err
-			}
-			one.NewestWaitingTime = one.NewestWaiting.RFC3339()
+		if one.NewestWaiting, err = v.readLog(r.ID, out); err != nil {
+			return nil, err
 		}
+		one.NewestWaitingTime = one.NewestWaiting.RFC3339()
 		out.Regions = append(out.Regions, one)
 	}
-	out.Logged = v.prewrites.finish()
+	out.Prewrites = v.prewrites.finish()
 	out.LogFloor = v.prewrites.floor
 	return out, nil
 }

@@ -71,7 +71,7 @@ func New(in report.Input, opt plan.Options) (*Info, []problem.Problem) {
 	if len(mismatches) > 0 {
 		return nil, problems
 	}
-	if unsupported := f.findUnsupported(); len(unsupported) > 0 {
+	if unsupported := f.findUnsupported(); len(unsupported) > 0 && !opt.OnlyLists {
 		return nil, unsupported // any other problem may come from what is not understood
 	}
 	f.findMissing(survey)

@@ -59,7 +59,7 @@ func storeMismatch(s, first, duplicate *report.StoreReport, opt plan.Options) pr
 	case slices.Contains(opt.TiFlashStores, s.StoreID):
 		return mismatch(s.StoreID, "the store is named as TiFlash, but there is a report of a "+
 			"TiKV store with this id")
-	case s.Engine != report.EngineV1:
+	case s.Engine != report.EngineV1 && !opt.OnlyLists:
 		return &problem.Unsupported{Store: s.StoreID, Feature: "engine " + s.Engine,
 			Reason:  "a plan cannot change a store of partitioned-raft-kv",
 			Instead: problem.NextStep(problem.OnlineRecovery)}

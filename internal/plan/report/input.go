@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
@@ -227,6 +228,11 @@ type RegionPeers struct {
 // Keyspaces tells whether the cluster has API V2.
 func (in Input) Keyspaces() bool {
 	return len(in.Stores) > 0 && in.Stores[0].APIVersion == raftstate.APIV2.String()
+}
+
+// PDHasCollected tells whether PD's safe point lets GC delete the records of a commit.
+func (in Input) PDHasCollected(commit mvcc.TS) bool {
+	return slices.ContainsFunc(in.PD, func(p *PDReport) bool { return commit <= p.SafePoint })
 }
 
 // Regions returns Peers, one region after the other. The input must be sorted.

@@ -20,7 +20,6 @@ const (
 	AskDigests  = "digests"  // the digests of its rows, for the guard
 	AskVersions = "versions" // the keys and timestamps of its rows, for the guard
 	AskPreview  = "preview"  // the preview of its rewind
-	AskHistory  = "history"  // its locks, or the records of their transactions
 )
 
 // OfGuard tells whether the guard asks the question.

@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/compare"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
@@ -158,11 +157,10 @@ func (a *agent) mustStayFenced(args Preparation) bool {
 	return a.options.Command == CommandApply && (changedStoreCount > 1 || changesOnlyAnother)
 }
 
-// attachReaders makes a store answer the guard, MakePreview, and the packages tsbounds, compare
-// and deletedrows. The answers describe the data as the change leaves them.
+// attachReaders makes a store answer the guard, MakePreview, and the packages compare and
+// deletedrows. The answers describe the data as the change leaves them.
 func (w *writer) attachReaders(local *rpc.Local, change *storeChange) {
 	w.setPart(local, &change.Part)
-	tsbounds.Attach(local, change.Store)
 	rows := compare.Attach(local, change.Store, change.threads)
 	tellGaps(rows, change.heal)
 	rows.Strays = change.listStrays

@@ -35,6 +35,7 @@ type Preview struct {
 	// RewoundBefore is nil unless an earlier rewind has deleted versions that were visible at T.
 	RewoundBefore *problem.RewoundBefore
 	Locks         []rewrite.LockLine
+	TornCommits   []mvcc.TS `json:",omitempty"` // see rewrite.LockEdit
 
 	FilesLive, FilesToRewrite int
 	SpaceNeeded               int64
@@ -85,8 +86,8 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 	r.FilesKept = est.FilesLive
 	p := &Preview{Rewind: r, All: effect.Tally, Served: effect.Served,
 		Unreadable: effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
-		FilesToRewrite: est.FilesToRewrite,
-		SpaceNeeded:    est.Space + change.Raft.Bytes() + sc.kept.NewBytes, SpaceFree: -1,
+		FilesToRewrite: est.FilesToRewrite, TornCommits: effect.Locks.TornCommits,
+		SpaceNeeded: est.Space + change.Raft.Bytes() + sc.kept.NewBytes, SpaceFree: -1,
 		SpaceHeld: sc.kept.HeldBytes, LongBytes: effect.LongBytes + sc.entryBytes}
 	// Forecast the remaining work, in sc.work, and convert it to a duration. est.Ahead counts the
 	// bytes of SSTs that were already written while reading.

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/losscheck"
@@ -21,41 +20,36 @@ import (
 //	answerPosed  runs the call on the store, which has prepared its part of that plan
 //	ValueOf      takes the result out of the answer that the operator has brought back
 //
-// For example, a call of tsbounds.LookUp has the kind "history". The question has the fields
-// {"history": {"look_up": ARGUMENT}}, and the answer has {"history": RESULT}.
+// For example, a call of losscheck.Digests has the kind "digests". The question has the field
+// {"query": ARGUMENT}, and the answer has {"digests": RESULT}.
 
 // questionForm says how a call of package rpc is written in a plan file.
 type questionForm struct {
 	// name is the name of the call in package rpc. kind is its report.Request.Kind in the file.
-	// Two calls can share a kind, and then differ in path.
 	name, kind string
-	// path has the nested JSON fields that lead to the argument; nil: there is no argument.
-	path []string
+	// argumentField is the JSON field that has the argument; "": there is no argument.
+	argumentField string
 	// reason tells the operator why the plan asks.
 	reason string
 }
 
 const forGuard = "the replicas that stay must have the rows of those that the plan deletes"
 
-// releasedForms are the forms that released versions write and read, so they must not change. All
-// other calls use newForm.
-var releasedForms = []questionForm{
-	{losscheck.Digests.Name(), report.AskDigests, []string{"query"}, forGuard},
-	{losscheck.Rows.Name(), report.AskVersions, []string{"query"}, forGuard},
-	{tsbounds.TakeSurvey.Name(), report.AskHistory, []string{"history", "survey"},
-		"locks can show a partially committed transaction"},
-	{tsbounds.LookUp.Name(), report.AskHistory, []string{"history", "look_up"},
-		"locks can show a partially committed transaction"},
-	{MakePreview.Name(), report.AskPreview, nil, "the rewind deletes rows"},
+// namedForms are the calls whose kind is not their name. Plan files and answers store these forms,
+// so they must not change. All other calls use newForm.
+var namedForms = []questionForm{
+	{losscheck.Digests.Name(), report.AskDigests, "query", forGuard},
+	{losscheck.Rows.Name(), report.AskVersions, "query", forGuard},
+	{MakePreview.Name(), report.AskPreview, "", "the rewind deletes rows"},
 }
 
 func newForm(name string) questionForm {
-	return questionForm{name, name, []string{"argument"}, "the answer can change the plan"}
+	return questionForm{name, name, "argument", "the answer can change the plan"}
 }
 
 // formOf returns the form of the call with this name.
 func formOf(name string) questionForm {
-	for _, form := range releasedForms {
+	for _, form := range namedForms {
 		if form.name == name {
 			return form
 		}
@@ -92,7 +86,11 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q report.Request, err 
 	}
 	q = report.Request{ID: fmt.Sprintf("%s-%s", form.kind, id), Kind: form.kind,
 		Reason: form.reason}
-	if q.Argument, err = json.Marshal(nest(form.path, arg)); err != nil {
+	object := arg
+	if form.argumentField != "" {
+		object = map[string]any{form.argumentField: arg}
+	}
+	if q.Argument, err = json.Marshal(object); err != nil {
 		return q, err
 	}
 	if asksForStrays(arg) {
@@ -115,26 +113,16 @@ func (p *Poser) hashQuestion(part *plan.StorePlan, form questionForm,
 	case fromGuard: // does not depend on the rewind
 		parts := []any{part}
 		return fingerprint([]any{parts, arg})
-	case form.path == nil: // has no argument
+	case form.argumentField == "":
 		return fingerprint([]any{p.rewindHash, part})
 	default:
-		// The inner fields tell apart two calls of one kind, such as survey and look_up.
-		innerFields := form.path[1:]
-		return fingerprint([]any{p.rewindHash, part, nest(innerFields, arg)})
+		return fingerprint([]any{p.rewindHash, part, arg})
 	}
 }
 
 func asksForStrays(arg any) bool {
 	query, ok := arg.(report.RowQuery)
 	return ok && query.Strays
-}
-
-// nest wraps a value in JSON objects: the path a, b gives {"a": {"b": value}}.
-func nest(path []string, value any) any {
-	for _, name := range slices.Backward(path) {
-		value = map[string]any{name: value}
-	}
-	return value
 }
 
 // hashRewindInput returns a hash of all that a rewind takes from a plan besides the store's part.
@@ -163,24 +151,22 @@ func ValueOf(q report.Request, a *report.Answer) json.RawMessage {
 	return json.RawMessage("null") // an empty list is left out
 }
 
-// field returns the value at a path in a JSON object.
-func field(value json.RawMessage, path ...string) (_ json.RawMessage, ok bool) {
-	for _, name := range path {
-		var fields map[string]json.RawMessage
-		if json.Unmarshal(value, &fields) != nil || fields[name] == nil {
-			return nil, false
-		}
-		value = fields[name]
+// field returns the value of a field in a JSON object. For the name "", it returns the object.
+func field(object json.RawMessage, name string) (_ json.RawMessage, ok bool) {
+	if name == "" {
+		return object, true
 	}
-	return value, true
+	var fields map[string]json.RawMessage
+	err := json.Unmarshal(object, &fields)
+	return fields[name], err == nil && fields[name] != nil
 }
 
 // answerPosed answers a question of Pose beside the data. It runs the call whose form has the kind
-// of q, and whose path exists in the argument of q.
+// of q, if q has an argument of that form.
 func answerPosed(ctx context.Context, local *rpc.Local, q report.Request) (json.RawMessage,
 	error) {
-	for _, f := range append(slices.Clip(releasedForms), newForm(q.Kind)) {
-		if arg, ok := field(q.Argument, f.path...); ok && f.kind == q.Kind {
+	for _, f := range append(slices.Clip(namedForms), newForm(q.Kind)) {
+		if arg, ok := field(q.Argument, f.argumentField); ok && f.kind == q.Kind {
 			value, err := local.Answer(ctx, f.name, arg)
 			if err != nil {
 				return nil, err

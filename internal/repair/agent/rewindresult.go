@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
-	"github.com/tikv-repair/tikv-repair/internal/inspect/tsbounds"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -37,7 +36,6 @@ type Rewind struct {
 	// SecondsVerifying is the part of Seconds for reading back and verifying the new SSTs.
 	SecondsVerifying float64          `json:"seconds_verifying"`
 	Problems         []problem.Record `json:"problems"`
-	Limits           *tsbounds.Limits `json:"limits,omitempty"`
 	Backup           string           `json:"backup"`
 }
 

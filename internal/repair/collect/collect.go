@@ -36,6 +36,9 @@ type Options struct {
 	Quick bool
 	// NoLocks leaves the locks out: a store that is rewound alone decides them itself.
 	NoLocks bool
+	// EachLockBelow, if set, selects the locks of the transactions that began before it. Each of
+	// them gets a line, even a pessimistic one.
+	EachLockBelow mvcc.TS
 	// SafePoint is the GC safe point that the operator gave; 0: none.
 	SafePoint mvcc.TS
 	// If PlanID is set, Collect writes only the answers to Questions. The planner has put them into

@@ -65,18 +65,19 @@ type lockLines struct {
 // it may add the lock to the line of its group. Pessimistic locks, and those after T, do not count.
 func (c *collector) addLock(region, index uint64, key, user []byte,
 	l mvcc.Lock) *report.LockReport {
-	toTS, lines := c.options.ToTS, &c.locks
-	if l.Pessimistic() || c.options.NoLocks || toTS != 0 && l.StartTS > toTS {
-		return nil
-	}
+	toTS, below, lines := c.options.ToTS, c.options.EachLockBelow, &c.locks
 	newLine := func() *report.LockReport {
 		l.Primary = bytes.Clone(l.Primary)
 		return new(reportLock(c.store.Ident.StoreID, region, index, bytes.Clone(user), l))
 	}
-	if l.AsyncCommit || bytes.Equal(l.Primary, user) {
+	switch {
+	case l.StartTS < below:
 		return newLine()
-	}
-	if toTS != 0 && lines.ownLines[l.StartTS] < limits.Of(maxOwnLines) {
+	case below != 0 || l.Pessimistic() || c.options.NoLocks || toTS != 0 && l.StartTS > toTS:
+		return nil
+	case l.AsyncCommit || bytes.Equal(l.Primary, user):
+		return newLine()
+	case toTS != 0 && lines.ownLines[l.StartTS] < limits.Of(maxOwnLines):
 		lines.ownLines[l.StartTS]++
 		return newLine()
 	}

@@ -66,6 +66,14 @@ func (n *Diagnostics) Pose(q *report.Request, needed bool) {
 	n.Questions[q.ID], n.Optional[q.ID] = q, !needed
 }
 
+// ListQuestions returns the questions, by id.
+func (n *Diagnostics) ListQuestions() (questions []report.Request) {
+	for _, id := range slices.Sorted(maps.Keys(n.Questions)) {
+		questions = append(questions, *n.Questions[id])
+	}
+	return questions
+}
+
 // NeedIngests keeps the plan from being final until all stores have named their ingests after T.
 func (n *Diagnostics) NeedIngests() {
 	for id, q := range n.Questions {

@@ -149,29 +149,91 @@ func (e *txnEvidence) state(user []byte, start mvcc.TS) keyState {
 	if answer == nil || !answer.Here {
 		return keyUnknown
 	}
-	// Replay the facts. Index is that of an unapplied entry, or 0 for a record in the data.
-	state, lastKeptIndex := keyMissing, e.replicas.follow(x.Replica).Index
-	for _, fact := range answer.Facts {
-		switch {
-		case fact.Index > lastKeptIndex && answer.RegionID == x.Replica.RegionID:
-			// The plan drops this entry.
-		case fact.Commit != nil:
-			return keyCommitted
-		case fact.Lock != nil && fact.Lock.AsyncCommit:
-			state = keyLockedAsync
-		case fact.Lock != nil && !fact.Lock.Lock().Pessimistic():
-			state = keyLocked
-		case fact.Lock != nil || fact.Unlock:
-			// The lock is only pessimistic, or an entry deletes it.
-			state = keyMissing
-		}
-	}
 	// The answer may miss a record. After a merge, the log of another region has the later writes
 	// to the key. Gaps, a snapshot and entries from other stores also hide records.
-	if answer.RegionID != x.Replica.RegionID || !e.replicas.isAsReported(x) {
+	isOwnLog, lastKept := answer.RegionID == x.Replica.RegionID, e.replicas.follow(x.Replica).Index
+	found, fact := replayFacts(answer.Facts,
+		func(index uint64) bool { return index <= lastKept || !isOwnLog })
+	switch {
+	case fact.Commit != nil:
+		return keyCommitted
+	case !isOwnLog || !e.replicas.isAsReported(x):
 		return keyUnknown
+	case !found.IsPrewritten():
+		return keyMissing
+	case fact.Lock.AsyncCommit:
+		return keyLockedAsync
 	}
-	return state
+	return keyLocked
+}
+
+// replayFacts returns the state in which the facts of one store leave a key. For a commit or a
+// lock, it also returns that fact. counts selects the facts by their index, which is that of an
+// unapplied entry, or 0 for a record in the data.
+func replayFacts(facts []report.KeyFact, counts func(index uint64) bool) (report.KeyState,
+	report.KeyFact) {
+	var lock, rollback report.KeyFact
+	for _, f := range facts {
+		switch {
+		case !counts(f.Index):
+		case f.Commit != nil && f.Index == 0:
+			return report.KeyCommitted, f
+		case f.Commit != nil:
+			return report.KeyCommitWaits, f
+		case f.Lock != nil || f.Unlock:
+			lock = f
+		case f.Rollback && !rollback.Rollback:
+			rollback = f
+		}
+	}
+	isPrewritten := lock.Lock != nil && !lock.Lock.Lock().Pessimistic()
+	switch {
+	case isPrewritten && lock.Index == 0:
+		return report.KeyLocked, lock
+	case isPrewritten:
+		return report.KeyLockWaits, lock
+	case rollback.Rollback && rollback.Index == 0:
+		return report.KeyRolledBack, rollback
+	case rollback.Rollback:
+		return report.KeyRollbackWait, rollback
+	case lock.Lock != nil:
+		return report.KeyPessimistic, lock
+	}
+	return report.KeyMissing, lock
+}
+
+// lookUpKey returns the state of a transaction at a key on each store that has answered, and on all
+// of them together.
+func (e *txnEvidence) lookUpKey(user []byte, start mvcc.TS) report.TxnKeyAt {
+	k, kept := report.TxnKeyAt{Key: user, State: report.KeyElsewhere}, e.replicaOf(user)
+	if kept == nil {
+		return k
+	}
+	k.RegionID = kept.RegionID
+	for _, a := range e.Answers(keyQuestionID(user, start)) {
+		at := report.AskKey.Value(a)
+		if !at.Here {
+			continue
+		}
+		state, fact := replayFacts(at.Facts,
+			func(index uint64) bool { return e.IsInResult(a.StoreID, at.RegionID, index) })
+		k.Replicas = append(k.Replicas, report.ReplicaKey{StoreID: a.StoreID, State: state})
+		if fact.Commit != nil && k.State != report.KeyCommitted { // an applied commit wins
+			k.State, k.CommitTS = state, fact.Commit.CommitTS
+		} else if a.StoreID == kept.StoreID && k.CommitTS == 0 {
+			k.State = state
+		}
+	}
+	if len(k.Replicas) == 1 {
+		k.Replicas = nil
+	}
+	// If the answer of the kept replica may miss records, the lock in any report can be one of them.
+	isOwn := func(l *report.LockReport) bool { return l.StartTS == start }
+	if k.State == report.KeyMissing && e.state(user, start) == keyUnknown &&
+		slices.ContainsFunc(e.locksAt(user), isOwn) {
+		k.State = report.KeyLockWaits
+	}
+	return k
 }
 
 // CommitOf returns the commit_ts of a transaction, if a store has found it at any key; otherwise 0.

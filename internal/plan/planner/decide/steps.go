@@ -54,15 +54,15 @@ func choose(in *Input, refused Refusals, n *Diagnostics) *Result {
 }
 
 // ChooseOnly finds the replicas that a repair would keep, and plans no change. The result is nil if
-// the reports do not belong together.
-func ChooseOnly(reports report.Input) (*Result, *Diagnostics) {
+// the reports do not belong together, and the Diagnostics then say why.
+func ChooseOnly(reports report.Input, opt plan.Options) (*Result, *Diagnostics) {
 	reports = reports.Sorted().UnpackAll()
-	facts, _ := clusterinfo.New(reports, plan.Options{})
+	facts, problems := clusterinfo.New(reports, opt)
 	if facts == nil {
-		return nil, nil
+		return nil, &Diagnostics{Problems: problems}
 	}
 	n := NewDiagnostics()
-	r := choose(&Input{Info: facts, Reports: reports}, Refusals{}, n)
+	r := choose(&Input{Info: facts, Opt: opt, Reports: reports}, Refusals{}, n)
 	r.logEnds = findEnds(r.replicaSet, r.keyMap)
 	r.transactions = decideTransactions(r.replicaSet, r.keyMap, r.logEnds, n)
 	return r, n

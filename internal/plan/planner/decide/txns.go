@@ -101,6 +101,9 @@ func (tj *txnJudge) decideLocksAtT() {
 	unresolved := problem.UnresolvedLocks{}
 	for _, t := range locked {
 		v, answered := tj.findOutcome(rules, t, AnswerNeeded)
+		v.LacksKey = v.CommitTS != 0 && slices.ContainsFunc(t.NamedKeys(), func(key string) bool {
+			return tj.txns.Evidence.lookUpKey([]byte(key), t.StartTS).State.IsLost()
+		})
 		tj.txns.verdicts = append(tj.txns.verdicts,
 			txn.TxnVerdict{Txn: t.TxnKey, Status: v, Locks: t.countLocks()})
 		if !answered {

@@ -8,7 +8,6 @@
 package lossanalysis
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -128,15 +127,12 @@ func (la *Analysis) Describe(p *plan.Plan) {
 // zero if the reports do not belong together.
 func readKept[R any](in report.Input, read func(*Analysis) R) (result R,
 	questions []report.Request) {
-	kept, n := decide.ChooseOnly(in)
+	kept, n := decide.ChooseOnly(in, plan.Options{})
 	if kept == nil {
 		return result, nil
 	}
 	result = read(New(kept, n))
-	for _, id := range slices.Sorted(maps.Keys(n.Questions)) {
-		questions = append(questions, *n.Questions[id])
-	}
-	return result, questions
+	return result, n.ListQuestions()
 }
 
 // describeRewind adds the GC safe point to a plan with a T. If a region has several replicas, it
