@@ -42,8 +42,8 @@ type Overrides struct {
 	NoRaft bool
 	// Tablets accepts a store of partitioned-raft-kv.
 	Tablets bool
-	// TiFlash accepts the directory of TiFlash's proxy, which looks like a store. That allows an
-	// undo of a repair that an older release of this tool has made there.
+	// TiFlash accepts the directory of TiFlash's proxy, which looks like a store. That allows
+	// the undo of any repair that it has.
 	TiFlash bool
 }
 

@@ -146,7 +146,7 @@ func (m *Mended) addPlan(s *Store, tx *journal.Tx) error {
 				StoreID uint64   `json:"store_id"`
 				Actions []action `json:"actions"`
 			} `json:"stores"`
-		} `json:"cluster_plan"` // older releases have the actions here
+		} `json:"cluster_plan"` // has the actions, if it is more than a header
 	}
 	if err := tx.PlanWithLists(&p); err != nil && !errs.Unreadable(err) {
 		return err

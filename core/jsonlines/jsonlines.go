@@ -119,7 +119,7 @@ func (w *Writer) Flush() error {
 }
 
 // ReadHeader returns the header of the object in r as an object of its own, and reads no further
-// line. If the text has no header, as that of older releases, it returns the entire text.
+// line. If the text has no header, it returns the entire text.
 func ReadHeader(r io.Reader) ([]byte, error) {
 	in := bufio.NewReader(r)
 	line, err := in.ReadBytes('\n')

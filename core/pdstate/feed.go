@@ -16,13 +16,13 @@ type ReplicationTask struct {
 	// is 0 if PD has no readable record of it.
 	Start      mvcc.TS `json:"start_ts,omitempty"`
 	Checkpoint mvcc.TS `json:"checkpoint_ts,omitempty"`
-	// State is "" for a feed that runs, and in the reports of older releases. Otherwise it is
+	// State is "" for a feed that runs, or whose state is unknown. Otherwise it is
 	// TiCDC's word: "stopped" (paused; a log backup, too), "failed", "finished" or "removed".
 	State string `json:"state,omitempty"`
 	// ToMySQL: the sink of the changefeed is MySQL, or compatible with it.
 	ToMySQL bool `json:"to_mysql,omitempty"`
 	// IsPlain: all settings of such a changefeed are known to make its sink a copy of the cluster.
-	// Otherwise Setting names one that is not. Older releases have stored neither.
+	// Otherwise Setting names one that is not. Without both, the settings are unknown.
 	IsPlain bool   `json:"plain,omitempty"`
 	Setting string `json:"special_setting,omitempty"`
 	// IsTwoWay: the sink is a second primary, whose own commits come to this cluster (bdr-mode).

@@ -118,7 +118,7 @@ type ClusterState struct {
 	// OwnDefaultRule: the rule pd/default differs from the replication configuration. Then a change
 	// of max-replicas does not change the rule.
 	OwnDefaultRule bool `json:"own_default_rule,omitempty"`
-	// LabelRules, ResourceGroups and Feeds are absent in the reports of older releases.
+
 	LabelRules     []LabelRule       `json:"label_rules,omitempty"`
 	ResourceGroups []ResourceGroup   `json:"resource_groups,omitempty"`
 	Feeds          []ReplicationTask `json:"feeds,omitempty"`

@@ -179,20 +179,13 @@ type WALDamage struct {
 	Path   string `json:"path"`
 	Offset int64  `json:"offset"`
 	Reason string `json:"reason"`
-	// Unknown is only in the reports of older releases, for what is an UnsupportedFormat now.
-	Unknown bool `json:"unknown_records,omitempty"`
 	// Undecodable: Reason is in the terms of the file format. See Record.Brief.
 	Undecodable bool `json:"undecodable,omitempty"`
 }
 
-func (*WALDamage) Name() string { return "wal-damage" }
-func (p *WALDamage) Severity() Severity {
-	if p.Unknown {
-		return Fatal
-	}
-	return Error
-}
-func (p *WALDamage) Where() string { return p.Path }
+func (*WALDamage) Name() string       { return "wal-damage" }
+func (*WALDamage) Severity() Severity { return Error }
+func (p *WALDamage) Where() string    { return p.Path }
 
 // RepeatedSequence: a sound batch of a write-ahead log has a sequence number that is not above
 // those before it. Some releases of TiKV write such batches while they ingest files.

@@ -12,8 +12,8 @@ type Collected struct {
 	// EarlyCompaction: newer versions were compacted within a minute of the time of the question.
 	// GC is assumed to wait longer, so Trace leaves that out.
 	EarlyCompaction bool `json:"early_compaction,omitempty"`
-	// Destroyed are the spans in which the files show deletions. Searched is false in the answers
-	// of older releases of this tool, which did not look for such spans.
+	// Destroyed are the spans in which the files show deletions. Without Searched, the store has
+	// not looked for such spans.
 	Destroyed []Destroyed `json:"destroyed,omitempty"`
 	Searched  bool        `json:"searched,omitempty"`
 }

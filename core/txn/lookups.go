@@ -46,7 +46,7 @@ type keyStart struct {
 }
 
 // Open returns the keys that have no answer. They are sorted: neighbouring keys are in the same
-// blocks, and each run of plan writes the same question into its file.
+// blocks.
 func (l *Lookups) Open() []AtKey {
 	slices.SortFunc(l.open, func(a, b AtKey) int {
 		return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Start, b.Start))

@@ -23,7 +23,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -77,7 +76,7 @@ type Journal struct {
 	State   State  `json:"state"`
 	Started string `json:"started"` // RFC 3339, in startedLayout
 	// Sequence is higher than that of all earlier edits of the directory. The clocks of hosts
-	// differ, so Started orders only the journals of older releases, which have 0.
+	// differ, so Started orders only the journals in which Sequence is 0.
 	Sequence int `json:"sequence,omitempty"`
 	// Host is the name of the machine when the edit began.
 	Host string `json:"host,omitempty"`
@@ -261,33 +260,6 @@ func (j *Journal) paths() []*string {
 		out = append(out, &j.Witness[i].Path)
 	}
 	return out
-}
-
-// upgradePaths converts the paths of a journal that an older version wrote. If the data directory
-// was typed as ./x or /a//x, those paths began with x or /a/x.
-func (j *Journal) upgradePaths() {
-	// Find that prefix: it stands before "db", or before the backup directory. Also list the parts
-	// of the backup on other file systems in Beside.
-	prefix := ""
-	if len(j.Dirs) > 0 {
-		// the directory of the key-value database
-		if dir, ok := strings.CutSuffix(j.Dirs[0], "/db"); ok {
-			prefix = dir + "/"
-		}
-	}
-	for _, p := range j.paths() {
-		if before, _, ok := strings.Cut(*p, BackupRoot+"/"+j.PlanID+"/"); ok {
-			prefix = before
-		}
-		if before, _, ok := strings.Cut(*p, BackupRoot+"-"+j.PlanID+"/"); ok {
-			if dir := before + BackupRoot + "-" + j.PlanID; !slices.Contains(j.Beside, dir) {
-				j.Beside = append(j.Beside, dir)
-			}
-		}
-	}
-	for _, p := range j.paths() {
-		*p = strings.TrimPrefix(*p, prefix)
-	}
 }
 
 // check refuses a journal with a relative path that leads out of the data directory.

@@ -12,8 +12,7 @@ import (
 )
 
 // plan.json and result.json of a repair with a plan grow with the regions, so their lists follow a
-// header (package jsonlines). The other commands, and older releases, write files without a header.
-// Those are read entirely.
+// header (package jsonlines). A file without a header is read entirely.
 
 // Plan decodes the header of plan.json.
 func (t *Tx) Plan(v any) error { return t.read("plan.json", jsonlines.ReadHeader, v) }

@@ -161,10 +161,7 @@ func Open(fs fsys.FS, dataDir, planID string) (*Tx, error) {
 			Reason: fmt.Sprintf("journal of format %d for plan %q", t.J.Format, t.J.PlanID),
 			Advice: hint.Words("use the version of tikv-repair that wrote the journal")}
 	}
-	if t.J.Discarded && t.J.State == Discarding {
-		t.J.State = Done
-	}
-	t.J.upgradePaths()
+	t.J.upgrade()
 	return t, t.J.check(file)
 }
 

@@ -36,7 +36,7 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 			work.DeletedRows = DefaultRowsFile(p.ToTS)
 			work.Unsaved = &restart.Rewind{RepairID: p.PlanID, T: p.ToTS, File: work.DeletedRows}
 		}
-		if c := p.Verdict(); c != nil && !c.Unanswered && !c.OldVersion {
+		if c := p.Verdict(); c != nil && !c.Unanswered && !c.NoEvidence {
 			work.InDoubt = new(c.InDoubt())
 		}
 		// A store is "moved" if its last_tikv.toml names another directory. The plan's list of such
@@ -160,7 +160,7 @@ func AfterRepair(p *Plan, in report.Input) *restart.AfterRepair {
 func JoinPDSummaries(pds []*report.PDReport) *pdstate.ClusterState {
 	var members []*pdstate.ClusterState
 	for _, pd := range pds {
-		if pd.Left != nil { // the summary; reports of older versions have none
+		if pd.Left != nil {
 			members = append(members, pd.Left)
 		}
 	}

@@ -65,7 +65,7 @@ type Cause struct {
 }
 
 // String gives the cause for people: "2 of 3 replicas are lost", "all 3 replicas are damaged". It
-// is "" for plans of older versions.
+// is "" for the zero Cause.
 func (c Cause) String() string {
 	var parts []string
 	for _, x := range []struct {

@@ -45,7 +45,7 @@ import (
 // change, loss and move of a line, and a reader can check it without decoding the lines.
 //
 // Without these lines, a plan is read entirely, as one document. That is the case after jq or an
-// editor has reformatted it, for the output of --json, and for the formats 1 and 2 (upgrade.go).
+// editor has reformatted it, for the output of --json, and for the formats of upgrade.go.
 
 // FileStart is the beginning of each plan file that this version writes.
 const FileStart = `{"format":3,`

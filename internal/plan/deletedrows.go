@@ -23,7 +23,7 @@ type RowsNote struct {
 	// ComparesPrevious tells that replicas with the same newer versions can have different previous
 	// ones: each store runs GC by itself, or an examination has found replicas that miss rows.
 	ComparesPrevious bool `json:"compares_previous,omitempty"`
-	// File describes Plan.DeletedRows once it is written. It is zero in plans of older releases.
+	// File describes Plan.DeletedRows once it is written.
 	File RowsFile `json:"file,omitzero"`
 	// Vote is kept because the undo files have no raft logs, by which it could be held again.
 	Vote RowsVote `json:"vote,omitzero"`
@@ -66,7 +66,7 @@ func (e Examination) VoteOnRows() (v RowsVote) {
 type RowsFile struct {
 	Path string `json:"path"`
 	Size int64  `json:"size,omitempty"`
-	// Sum is the XXH3-128 of the content, in hex. Older releases have noted only the path.
+	// Sum is the XXH3-128 of the content, in hex. If it is "", only Path is known.
 	Sum string `json:"xxh128,omitempty"`
 	// IsIncomplete: a line may be missing, or is marked as unreadable or disputed.
 	IsIncomplete bool `json:"incomplete,omitempty"`

@@ -46,7 +46,7 @@ func (s *StorePlan) concerns() func(*RegionPlan) bool {
 func (p *Plan) Header() *Plan {
 	out := p.excerpt()
 	out.KeptCounters = nil
-	if p.LossSummary == nil { // the plan of an older release: its summary is derived from these
+	if p.LossSummary == nil { // the summary is then derived from these
 		out.Losses, out.Problems, out.Optional = p.Losses, p.Problems, p.Optional
 	}
 	return out

@@ -120,7 +120,7 @@ func (l *Losses) At(key []byte) *LossRange {
 }
 
 // Loss returns the loss statement of a plan, with the rows that the guard has found since. It is
-// nil for a plan of an older version, and for one that rewinds a store without its cluster.
+// nil if the plan has none, as when it rewinds a store without its cluster.
 func (p *Plan) Loss() *Losses { return cmp.Or(p.Guarded, p.Losses) }
 
 // KeepGuarded makes the findings of the guard a part of the plan. The caller must then call Seal.

@@ -20,7 +20,6 @@ type Options struct {
 	// LostNodes are the nodes of a deployment that the operator has left out, for later commands.
 	LostNodes []string
 	// LivingNodes are the stores among them that have answered, so that a later answer is no news.
-	// It is not nil if Forced has living-store, except in the plans of older releases.
 	LivingNodes []string
 	// TiFlashStores cannot report. Regions that the plan rewrites lose their learners there.
 	TiFlashStores []uint64

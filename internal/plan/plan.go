@@ -54,11 +54,10 @@ type Plan struct {
 	// Recalls are the lost records that damaged stores get back before their actions run.
 	Recalls []report.Recall `json:"recalls,omitempty"`
 	// Unchecked lists the checks whose missing answers can still change an action or the loss
-	// statement. It is for the readers of the file. Plans of older versions lack it.
+	// statement. It is for the readers of the file.
 	Unchecked []Check `json:"unchecked,omitempty"`
 	Summary   Totals  `json:"summary"`
-	// LossSummary sums up Losses, Price, Consistency and the accepted Problems for the operator. It
-	// is nil in plans of older releases.
+	// LossSummary sums up Losses, Price, Consistency and the accepted Problems for the operator.
 	LossSummary *loss.Summary `json:"loss_summary,omitempty"`
 	// Recoverable are the ids of dropped tables and partitions that GC has not reached. FLASHBACK
 	// TABLE needs their rows.
@@ -66,17 +65,16 @@ type Plan struct {
 	// Garbage has keys of dropped tables that GC has reached. A rewind does not check their values.
 	Garbage []keyrange.Span `json:"garbage_keys,omitempty"`
 	// SameRows names the tables to hash when verifying that replicas are equal after a rewind. It
-	// is set if a rewind changes a region with several replicas. Plans of older versions lack it,
-	// and the stores then hash as those versions did.
+	// is set if a rewind changes a region with several replicas.
 	SameRows *SameRows `json:"same_rows,omitempty"`
-	// Consistency says whether transactions stay whole. It is nil in plans of older versions.
+	// Consistency says whether transactions stay whole.
 	Consistency *report.Consistency `json:"consistency,omitempty"`
 	// Price is what the rewind deletes; nil if the stores have not previewed it.
 	Price *report.Price `json:"price,omitempty"`
 	// DeletedRows is the file of the control host in which the repair saves the deleted rows before
 	// it fences the first store; "": none.
 	DeletedRows string `json:"deleted_rows_file,omitempty"`
-	// RowsNote is nil without a rewind, and in plans of older releases.
+	// RowsNote is nil without a rewind.
 	RowsNote *RowsNote `json:"deleted_rows_note,omitempty"`
 	// OpenJobs may have too few or too many ingested rows after the repair.
 	OpenJobs []restart.OpenJob `json:"open_jobs,omitempty"`
@@ -87,7 +85,7 @@ type Plan struct {
 	SchemaChanges []report.SchemaChange `json:"schema_changes_reverted,omitempty"`
 	// Counters names TiDB's id counters that may be below ids in the repaired data; nil: none.
 	Counters *restart.Counters `json:"counters,omitempty"`
-	// KeptCounters are the exception to the rewind. Plans of older releases lack them.
+	// KeptCounters are the exception to the rewind.
 	KeptCounters []KeptCounter `json:"kept_counters,omitempty"`
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
@@ -276,7 +274,7 @@ type RegionPlan struct {
 	Range    Range    `json:"range"` // after the repair; before it, if the plan deletes the region
 	Decision Decision `json:"decision"`
 	Reason   string   `json:"reason"`
-	Cause    Cause    `json:"cause,omitzero"` // zero in plans of older versions
+	Cause    Cause    `json:"cause,omitzero"`
 	// LostQuorum is true if TiKV would not serve the region without the repair, or would lose
 	// writes.
 	LostQuorum bool `json:"lost_quorum,omitempty"`

@@ -77,7 +77,7 @@ func (p *Plan) MayBeCollected() bool {
 }
 
 // Verdict returns what a plan says about transactions, with the rows that the guard has found
-// since. It is nil for a plan of an older version.
+// since. It is nil if the plan has no verdict.
 func (p *Plan) Verdict() *report.Consistency { return cmp.Or(p.GuardedConsistency, p.Consistency) }
 
 // UnpackChanged is Input.Unpack for the regions that the plan changes, and for those whose keys it

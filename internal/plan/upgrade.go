@@ -15,7 +15,9 @@ import (
 )
 
 // upgrade decodes an entire plan file of any release into today's form, and refuses unknown fields.
-// It cannot supply what a release has not worked out, such as Plan.Losses: that stays nil.
+// It cannot supply what a release has not worked out. So each reader of a stored plan must accept
+// that these stay zero: Losses, LossSummary, Consistency, its Outage, PD, RowsNote, SameRows,
+// KeptCounters, Unchecked, LivingNodes, and the Cause of a region.
 func upgrade(b []byte, format int) (*Plan, error) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()

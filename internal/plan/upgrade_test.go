@@ -29,3 +29,18 @@ func TestUpgradeOfFormat2(t *testing.T) {
 		}
 	}
 }
+
+// No store answers a question of the kind history. The plan also has a field that nothing reads.
+func TestUpgradeDropsRetiredQuestions(t *testing.T) {
+	const body = `{"format":2,"plan_id":"plan-1","consistency":{"outage":{"last_served_ts":"7"}},` +
+		`"optional_questions":[{"question_id":"history-1","kind":"history","history":{}},` +
+		`{"question_id":"preview-1","kind":"preview"}],`
+	file := fmt.Appendf(nil, `%s"hash":"%s"}`+"\n", body, hashOf([]byte(body+`"hash":""}`)))
+	p, err := DecodePlan(file)
+	if err != nil || len(p.Optional) != 1 || p.Optional[0].Kind != "preview" {
+		t.Fatalf("%+v, %v", p, err)
+	}
+	if again, _ := p.Encode(); !bytes.Equal(again, file) {
+		t.Errorf("the plan has become %s", again)
+	}
+}

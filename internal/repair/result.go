@@ -21,7 +21,7 @@ func (d *driver) finish(state string) {
 	r := d.result
 	r.State = cmp.Or(r.State, state, commit.Halted(d.hasBegun()))
 	r.Seconds, r.Dirs = time.Since(d.began).Seconds(), d.dirs()
-	if d.mode.planIsFixed && d.plan.PD == nil { // a plan of format 1 never has a summary of PD
+	if d.mode.planIsFixed && d.plan.PD == nil {
 		r.Plan = withPDSummary(d.plan, d.options.PD)
 	}
 	for _, m := range d.members {
@@ -60,8 +60,7 @@ func (d *driver) belongsInResult(m *Participant, state string) bool {
 }
 
 // totals returns the numbers of the rewind of a single store, with the problems of the plan, the
-// store and the loss in one list. For compatibility, `reset` of one store prints these at the top
-// level of its JSON.
+// store and the loss in one list. `reset` of one store prints these at the top level of its JSON.
 func (d *driver) totals() *agent.Totals {
 	r := d.result
 	rewind := agent.Rewind{ToTS: r.Plan.ToTS, ToTime: r.Plan.ToTime,

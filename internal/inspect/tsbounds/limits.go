@@ -131,7 +131,7 @@ func newLimits(surveys []*survey, pd *report.PDReport) *Limits {
 			ConsistentWhy: pd.ConsistentWhy, MinResolvedTS: pd.MinResolvedTS,
 			DRState: pd.DRState, DRReserve: pd.DRReserve}
 		for _, id := range pdstate.TiFlashIDs(pd.Stores) {
-			delete(absent, id) // TiFlash has only learners, so the operator need not give its stores
+			delete(absent, id) // TiFlash has only learners, so nobody needs its stores
 		}
 	}
 	l.Absent = slices.Sorted(maps.Keys(absent))

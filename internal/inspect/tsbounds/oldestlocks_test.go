@@ -27,8 +27,8 @@ func TestOldestLocks(t *testing.T) {
 			o.add(start)
 		}
 		if len(o.starts) != c.kept || o.cut != c.cut {
-			t.Errorf("%v, at most %d: %d kept, cut %d; want %d, %d", c.starts, c.most, len(o.starts),
-				o.cut, c.kept, c.cut)
+			t.Errorf("%v, at most %d: %d kept, cut %d; want %d, %d", c.starts, c.most,
+				len(o.starts), o.cut, c.kept, c.cut)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func Attach(to *rpc.Local, s *scan.Store) { to.Attach(local{s}) }
 type survey struct {
 	ClusterID uint64
 	StoreLimits
-	// Cut is set if the locks do not fit into memory: those of transactions that began before it do.
+	// Cut is set if only the locks of transactions that began before it fit into memory.
 	Cut mvcc.TS
 	// Prewrites are those of the applied log entries, of transactions from LogFloor on.
 	Prewrites  []txn.LockAt

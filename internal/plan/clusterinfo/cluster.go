@@ -19,8 +19,7 @@ import (
 // Info is what all reports say together. New sets all fields, and nothing changes them later.
 type Info struct {
 	Layout report.Layout
-	// HasActivity is false if a report is too old to have "activity" lines. Its store is then not
-	// asked for counts of commits, or for traces of GC, either.
+	// HasActivity is true if report.StoreReport.HasActivity is for all stores.
 	HasActivity bool
 
 	input   report.Input
@@ -273,8 +272,8 @@ func (f *Info) Latest(peers []*report.PeerReport) *raftstate.Region {
 // sites have reports; else nil.
 func (f *Info) WholeSite() *report.PDReport {
 	for _, p := range f.input.PD {
-		// Left is a summary of PD's state, which older reports lack. Its Sites name the store label
-		// that tells the sites apart, and the values of that label for the primary and the DR site.
+		// Sites name the store label that tells the sites apart, and the values of that label for
+		// the primary and the DR site.
 		if p.DRState == "" || p.Left == nil || p.Left.Sites == nil {
 			continue
 		}

@@ -111,7 +111,7 @@ func (f *Info) HasOldPD() bool {
 // The name comes from the typical case: the stores were cut off from their cluster at 10:00, and PD
 // has later raised the safe point to 11:00. GC may never have run on them with that safe point.
 func (f *Info) CutOff(t mvcc.TS) bool {
-	if t == 0 || !f.HasActivity {
+	if t == 0 {
 		return false
 	}
 	plannerChoosesT, storesAreLost := f.options.Consistent, len(f.options.FailedStores) > 0

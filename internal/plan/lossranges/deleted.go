@@ -159,7 +159,6 @@ func NameOfRows(t problem.TableRows) loss.Naming {
 	if t.ID == noTable {
 		return loss.Naming{Name: t.Name, Owner: loss.KeyRange}
 	}
-	// The result of an older release has no owner.
 	return loss.Naming{Name: t.Name, Owner: cmp.Or(loss.Owner(t.Owner), loss.Unnamed),
 		PartitionOf: t.PartitionOf}
 }

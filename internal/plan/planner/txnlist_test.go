@@ -195,7 +195,8 @@ func TestUnfinishedTxns(t *testing.T) {
 		{"the primary was rolled back", []*txnStore{
 			{applied: both, rolled: map[string]bool{"p": true}, locks: locks{"S": put(false)}}},
 			nil, report.TxnRolledBack, 0, "S locked, p rolled-back"},
-		{"the primary has nothing", []*txnStore{{applied: both, locks: locks{"S": put(false)}}}, nil,
+		{"the primary has nothing", []*txnStore{{applied: both, locks: locks{"S": put(false)}}},
+			nil,
 			report.TxnIncomplete, 0, "S locked, p missing"},
 		{"the primary's region is elsewhere",
 			[]*txnStore{{applied: map[uint64]uint64{2: 9}, locks: locks{"S": put(false)}}}, nil,
@@ -244,7 +245,8 @@ func TestUnfinishedTxns(t *testing.T) {
 		{"only the log names it, and it is finished",
 			[]*txnStore{{applied: both, commits: commits{"p": 12, "S": 12},
 				logged: []loggedLock{logs("p", put(true, "S"), true)}}}, nil, "", 0, ""},
-		{"a pessimistic lock alone", []*txnStore{{applied: both, locks: locks{"S": waiting()}}}, nil,
+		{"a pessimistic lock alone", []*txnStore{{applied: both, locks: locks{"S": waiting()}}},
+			nil,
 			report.TxnPessimistic, 0, "S pessimistic"},
 		{"a pessimistic lock that was lifted, of a transaction that went on",
 			[]*txnStore{{store: 1, applied: both, commits: commits{"p": 12}},
@@ -269,7 +271,8 @@ func TestUnfinishedTxns(t *testing.T) {
 				pending: commits{"p": 0}}}, nil, report.TxnRolledBack, 0,
 			"S locked, p rolled-back-in-log"},
 		{"the prewrite waits in the log", []*txnStore{
-			{applied: both, logged: []loggedLock{logs("p", put(false), false)}}}, nil, report.TxnPending,
+			{applied: both, logged: []loggedLock{logs("p", put(false), false)}}}, nil,
+			report.TxnPending,
 			0, "p locked-in-log"},
 		{"the primary's commit waits in the log",
 			[]*txnStore{{applied: both, locks: locks{"S": put(false)},
@@ -323,7 +326,8 @@ func TestRecentCommitOfRunningStoresIsNotTorn(t *testing.T) {
 	s := &txnStore{applied: both, commits: map[string]mvcc.TS{"p": 12},
 		logged: []loggedLock{logs("p", put(true, "Q"), true)}}
 	for settled, want := range map[mvcc.TS]int{11: 0, 12: 1} {
-		if list := listUnfinished(t, report.UnfinishedQuery{Settled: settled}, s); len(list) != want {
+		list := listUnfinished(t, report.UnfinishedQuery{Settled: settled}, s)
+		if len(list) != want {
 			t.Errorf("settled at %d: %+v", settled, list)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 //	TORN           a transaction is known to lack keys
 
 // Verdict says whether transactions are whole, in sentences without a full stop. The first one
-// begins with the state. It returns nil for the plan of an older version.
+// begins with the state. It returns nil if c is nil.
 func Verdict(c *report.Consistency) []string {
 	if c == nil {
 		return nil
@@ -72,7 +72,7 @@ func describeObstacles(c *report.Consistency) (out []string) {
 		"clients cannot finish %s: run recover again after TiKV has applied its logs",
 		humanize.Plural(c.Stuck, "committed transaction", "committed transactions"))
 	sayIf(c.Collected, "GC may have deleted rows of that time")
-	sayIf(c.OldVersion, "an older version made the reports: run collect again")
+	sayIf(c.NoEvidence, "an older version made the reports: run collect again")
 	sayIf(c.Unanswered, "the stores have not yet answered the questions of this plan")
 	// Unproven tables were being written, and show no sign of lag. This weakest doubt is named only
 	// if none of the above applies (Holds), or beside a suspicion: it has the less likely ones.

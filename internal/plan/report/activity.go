@@ -25,9 +25,9 @@ type Activity struct {
 	// Busy is true if the region was written all the time until Mark.
 	Busy bool `json:"busy,omitempty"`
 	// PauseMS is the longest time between two of its last 32 timestamps, in milliseconds; 0 if
-	// there are fewer, and in reports of older versions.
+	// there are fewer.
 	PauseMS int64 `json:"pause_ms,omitempty"`
-	// Tables are the tables with known writes, by id; nil in reports of older versions.
+	// Tables are the tables with known writes, by id; nil: unknown.
 	Tables []TableActivity `json:"tables,omitempty"`
 	// Importing: a file of the region waits in import/, and cannot be read. It may be of any table.
 	Importing bool `json:"importing,omitempty"`
@@ -52,17 +52,13 @@ func (in *Input) ActivityOf(region, store uint64) Activity {
 type TableActivity struct {
 	Table int64   `json:"table_id"` // 0: the keys outside of all tables
 	Last  mvcc.TS `json:"last_ts"`
-	// LastCommit is that of the newest Put or Delete. Unlike Last, it ignores the locks and the
-	// rollbacks of clients that fail. Only the planners of older releases read it.
-	LastCommit mvcc.TS `json:"last_commit_ts,omitempty"`
 	// PauseMS is the longest time between two of the last writes, in milliseconds.
 	PauseMS int64 `json:"pause_ms,omitempty"`
 	// Sporadic is true if its last writes came seconds or minutes apart: see recoverypoint.Recent.
-	// Reports of older versions lack it.
 	Sporadic bool `json:"sporadic,omitempty"`
 	// Importing: the log ends with an ingest into the table, or a file of it waits in import/.
 	Importing bool `json:"importing,omitempty"`
-	// Ingest tells more about Importing; 0 in reports of older versions.
+	// Ingest tells more about Importing; 0: unknown.
 	Ingest Ingest `json:"ingest,omitempty"`
 }
 
@@ -86,7 +82,7 @@ type LoggedTxn struct {
 	CommitTS mvcc.TS `json:"commit_ts"`
 	// Keys are raw user keys outside of the region whose log names them.
 	Keys []raftstate.Key `json:"keys"`
-	// LogBegins is the first commit_ts in that log; 0 in reports of older versions.
+	// LogBegins is the first commit_ts in that log; 0: unknown.
 	LogBegins mvcc.TS `json:"log_begins_ts,omitempty"`
 }
 

@@ -50,8 +50,7 @@ type Consistency struct {
 	// Partial lists them, the oldest first. It omits those that only an earlier repair has seen.
 	Partial []PartialTxn `json:"partial_transactions,omitempty"`
 
-	// Outage describes the stores before the repair. It is nil if all regions are proven complete,
-	// and in plans of older releases.
+	// Outage describes the stores before the repair. It is nil if all regions are proven complete.
 	Outage *Outage `json:"outage,omitempty"`
 
 	// The rewind that the plan offers.
@@ -125,9 +124,8 @@ type Consistency struct {
 	Collected bool `json:"maybe_collected,omitempty"`
 	// Unanswered: the stores have yet to answer the optional questions of the plan.
 	Unanswered bool `json:"unanswered,omitempty"`
-	// OldVersion: an older version of tikv-repair made a report or an earlier repair, and kept no
-	// evidence about transactions.
-	OldVersion bool `json:"old_version,omitempty"`
+	// NoEvidence: a report or an earlier repair has no evidence about transactions.
+	NoEvidence bool `json:"old_version,omitempty"`
 	// Stuck counts committed transactions whose primary key the plan cannot commit.
 	Stuck int `json:"stuck_transactions,omitempty"`
 
@@ -200,8 +198,7 @@ func (c *Consistency) Verified() bool {
 }
 
 // Holds tells whether nothing shows that a transaction may be torn. Unlike Verified, it accepts
-// Unproven tables, whose replicas could lag without a sign. It is true if c is nil, as in the plans
-// of older releases.
+// Unproven tables, whose replicas could lag without a sign. It is true if c is nil.
 func (c *Consistency) Holds() bool {
 	return c == nil || c.HoldsWithoutGC() && !c.Collected
 }
@@ -215,7 +212,7 @@ func (c *Consistency) HoldsWithoutGC() bool {
 	brokenTxns := c.Torn != 0 || c.Stuck != 0
 	mayLag := c.Behind.Regions != 0 || c.Silent.Regions != 0
 	lacksRows := c.Incomplete.Regions != 0 || c.GivenUp.Regions != 0
-	lacksEvidence := c.Unanswered || c.OldVersion
+	lacksEvidence := c.Unanswered || c.NoEvidence
 	return !brokenTxns && !mayLag && !lacksRows && !lacksEvidence
 }
 

@@ -19,8 +19,6 @@ type Outage struct {
 	// Stopped is the last known write to a region without a quorum, or the last partially committed
 	// transaction if that is later. It is 0 if these regions show no recent write.
 	Stopped mvcc.TS `json:"stopped_ts,omitempty"`
-	// LastServed is set only in the plans of older releases, whose hash covers it.
-	LastServed mvcc.TS `json:"last_served_ts,omitempty"`
 	// Uncounted is true if the stores have yet to count the commits for the two Tradeoffs.
 	Uncounted bool `json:"uncounted,omitempty"`
 	// Newest is the newest commit in any region.
@@ -43,6 +41,8 @@ type Outage struct {
 	Partial map[mvcc.TS]bool `json:"-"`
 	// OnlyIndexesMissing is true for those of them whose known missing keys are all index entries.
 	OnlyIndexesMissing map[mvcc.TS]bool `json:"-"`
+
+	retiredOutage
 }
 
 // Tradeoff is the gain and the cost of a rewind. The cost may be missing if there is no gain.

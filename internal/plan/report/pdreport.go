@@ -51,7 +51,7 @@ type PDReport struct {
 	// LowSpaceRatio is PD's setting; 0: unknown.
 	LowSpaceRatio float64 `json:"low_space_ratio,omitempty"`
 
-	// Left holds what the steps after a repair need; nil in reports of older versions.
+	// Left holds what the steps after a repair need; nil: unknown.
 	Left *pdstate.ClusterState `json:"left,omitempty"`
 }
 

@@ -261,7 +261,7 @@ func LastAtOrBelow(peers []*PeerReport, p *PeerReport, from, to uint64, t mvcc.T
 func (g LogGroup) Undecodable() bool { return g.Kind == GroupOpaque && g.StopsTiKV }
 
 // NotUnderstood tells whether the group is an entry with a type or a field that this tool does not
-// know. The reports of older releases do not have Unknown, so the kind and the command count, too.
+// know. Its kind or its command can show that even without Unknown.
 func (g LogGroup) NotUnderstood() bool {
 	return g.Unknown || g.Kind == GroupOpaque && !g.StopsTiKV ||
 		g.Admin.Effect().Has(raftstate.NotUnderstood)

@@ -125,8 +125,8 @@ type SnapshotReport struct {
 // Damages returns the spans in which a replica may have lost records for good. It returns nil if
 // the replica is intact, or if all records are restored.
 //
-// A report can have gaps without the details in p.Damage, for example if an older release has made
-// it. Each gap then counts as a possible loss, with the general cause LossGaps.
+// A report can have gaps without the details in p.Damage. Each gap then counts as a possible loss,
+// with the general cause LossGaps.
 func (p *PeerReport) Damages() (out []replicastate.Damage) {
 	switch {
 	case p.Gaps == "" || p.Restored:

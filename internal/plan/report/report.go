@@ -20,9 +20,7 @@ import (
 // lines. The report of a store has one StoreReport, a PeerReport for each region record, lines
 // about locks and tables, and an EndReport.
 
-// ReportFormat is the version of the lines of a report. Input.Add also reads the older versions:
-//   - Format 2 has no "activity" and "txn" lines. It has "lock" lines only if it was made for a T.
-//   - Format 1 also lacks the names of tables. Its extra fields about each raft log are not needed.
+// ReportFormat is the version of the lines of a report. upgrade.go describes the other ones.
 const ReportFormat = 3
 
 // The kinds of lines of a report. A report is JSON lines. The "store" line is the first, and the
@@ -143,10 +141,6 @@ type StoreReport struct {
 	Problems    []problem.Record `json:"problems,omitempty"`
 }
 
-// HasActivity tells whether the format of the report has "activity" and "txn" lines. The planner
-// needs them to find lagging replicas and torn transactions.
-func (s *StoreReport) HasActivity() bool { return s.Format >= 3 }
-
 // HasLogDamage tells whether the files of the raft store are damaged.
 func (s *StoreReport) HasLogDamage() bool {
 	return slices.ContainsFunc(s.Problems, func(p problem.Record) bool {
@@ -224,9 +218,9 @@ type TableName struct {
 	Name      string  `json:"name"`
 	Partition string  `json:"partition,omitempty"`
 	CommitTS  mvcc.TS `json:"commit_ts"` // of the last change to the table's schema
-	// Indexes are the ids of its indexes. Reports of older versions lack them.
+	// Indexes are the ids of its indexes. They may be unknown.
 	Indexes []int64 `json:"index_ids,omitempty"`
-	// UnsignedHandle: the row id is a BIGINT UNSIGNED. Reports of older versions lack this.
+	// UnsignedHandle: the row id is a BIGINT UNSIGNED.
 	UnsignedHandle bool `json:"unsigned_handle,omitempty"`
 	// DBID takes the place of DB in a SplitSchema, until Input.AddSchema finds that name.
 	DBID int64 `json:"db_id,omitempty"`

@@ -36,8 +36,6 @@ type RowDigest struct {
 	// is true if that search was complete: each entry is still in the log, and lists the deleted
 	// keys.
 	Traced bool `json:"traced,omitempty"`
-	// Damaged is set only in the stored answers of release 0.4.0. See StoreReport.Damaged.
-	Damaged bool `json:"damaged,omitempty"`
 }
 
 // RowCounts counts rows of one replica by how much of them the other replicas lack. A row is in

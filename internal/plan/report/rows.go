@@ -84,9 +84,8 @@ type RunSum struct {
 type Rows struct {
 	keyrange.Span
 	StoreID uint64 `json:"store_id"`
-	// AllTypes is false if an older release of this tool has collected the records. Such a release
-	// sends only locks of the types Put and Delete, and uses JoinRows.SafePoint in place of
-	// Resolved.
+	// Without AllTypes, the store has sent only locks of the types Put and Delete, and has used
+	// JoinRows.SafePoint in place of Resolved.
 	AllTypes bool `json:"all_types,omitempty"`
 	// Intact: the sending replica lacks nothing in this span that any replica has ever had.
 	Intact bool `json:"whole,omitempty"`

@@ -105,7 +105,7 @@ type SchemaTable struct {
 	// OtherIDs are in the definition beside ID and Partitions, such as the partitions that a DDL
 	// job is filling.
 	OtherIDs []int64 `json:"other_ids,omitempty"`
-	// SequenceInfo is the definition of a Sequence; nil in the answers of older releases.
+	// SequenceInfo is the definition of a Sequence; nil: unknown.
 	SequenceInfo *tidb.Sequence `json:"sequence_info,omitempty"`
 	// Info is TiDB's TableInfo, if tidb.IsJobTable is true for the name.
 	Info json.RawMessage `json:"info,omitempty"`

@@ -179,7 +179,7 @@ func (in *Input) beginReport(line []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := checkFormat(fmt.Sprintf("store %d", s.StoreID), s.Format, s.Tool); err != nil {
+	if err := s.upgrade(); err != nil {
 		return err
 	}
 	if in.current != nil {
@@ -216,15 +216,6 @@ func (in *Input) endReport(line []byte) error {
 	}
 	in.current, in.LoggedIsSample = nil, in.LoggedIsSample || e.Sampled
 	return nil
-}
-
-// checkFormat returns an error if a report has a newer format than this version reads.
-func checkFormat(of string, format int, tool string) error {
-	if format >= 1 && format <= ReportFormat {
-		return nil
-	}
-	return fmt.Errorf("the report of %s has format %d, and this version reads formats up to %d; "+
-		"tikv-repair %s made it", of, format, ReportFormat, tool)
 }
 
 // checkStoreID returns an error if a line is about another store than the one whose report is being

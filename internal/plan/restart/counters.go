@@ -16,7 +16,7 @@ type Counters struct {
 	// that the repair cannot check. Both lists have the tables of users first.
 	Behind    []Counter `json:"behind,omitempty"`
 	Unchecked []Counter `json:"unchecked,omitempty"`
-	// Rewound is only in the plans of older releases, whose rewinds took these sequences back.
+	// Rewound are the sequences that the rewind takes back, if its plan has no KeptCounters.
 	Rewound []Counter `json:"rewound,omitempty"`
 	// Unread is true if the repair cannot read NextGlobalID, from which TiDB takes the ids of
 	// databases, tables and DDL jobs. Its record is lost, or in a snapshot that is not applied yet.

@@ -36,7 +36,7 @@ type Relaxation struct {
 	Digests     []string `json:"digests,omitempty"`
 	Deleted     string   `json:"deleted,omitempty"`
 	Majority    bool     `json:"majority,omitempty"`
-	// KeepsVoters: only the places of the replicas have changed. Older releases do not set it.
+	// KeepsVoters: only the places of the replicas have changed.
 	KeepsVoters bool `json:"keeps_voters,omitempty"`
 	// request reverts the change without a guard. It is not stored.
 	request pdstate.Request
@@ -83,8 +83,8 @@ func (p Step) Reversal() (steps []Step) {
 	return steps
 }
 
-// listRelaxations returns p.Relaxed. For the replication mode, and for a step that an older release
-// has stored without that field, it derives the relaxation from the request.
+// listRelaxations returns p.Relaxed. For the replication mode, and for a step without that field,
+// it derives the relaxation from the request.
 func (p Step) listRelaxations() []Relaxation {
 	if p.Relaxed != nil || !p.Automatic() {
 		return p.Relaxed
@@ -201,7 +201,7 @@ func listEffects(prefix string, all []Relaxation) (lines []string) {
 }
 
 // digestFilter computes ruleSet.digest from PD's answers. It leaves out the fields that PD sets by
-// itself, and one that older releases lack.
+// itself, and one that older releases of PD lack.
 const digestFilter = `grep -vE '"(version|create_timestamp|is_witness)":' | tr -dc A-Za-z0-9 | ` +
 	"sha256sum"
 

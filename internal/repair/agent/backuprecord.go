@@ -23,8 +23,6 @@ import (
 //	"packed_plan":"KLUv/…",                   the plan of the cluster, in base64
 //	"encrypted_plan":{…}                      see encryptedplan.go
 //	}
-//
-// Older releases have written only a backupRecord, with the entire plan and preview in it.
 
 // backupRecord is the header of plan.json.
 type backupRecord struct {
@@ -85,7 +83,7 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 // decodeOutline returns the outline of the cluster's plan, perhaps without its rows: see withRows.
 func (f *backupFile) decodeOutline() (*plan.Plan, error) {
 	header, err := plan.DecodePlan(f.Cluster)
-	if err != nil || header.ExcerptOf == "" { // an older release has the entire plan there
+	if err != nil || header.ExcerptOf == "" { // it is the entire plan
 		return header, err
 	}
 	p, err := plan.DecodeOutline(f.Packed)
@@ -95,7 +93,7 @@ func (f *backupFile) decodeOutline() (*plan.Plan, error) {
 	return p, err
 }
 
-// errNoPlan means that a command has needed no plan, or that its release has stored none.
+// errNoPlan means that the undo files have no plan.
 var errNoPlan = errors.New("the repair has no plan")
 
 // HeaderOf returns the plan.Plan.Header in the backup of a repair; the entire plan, if an older

@@ -163,7 +163,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 		return &errs.Error{Class: errs.ErrOtherRepair, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: hint.Say("`status %D`", a.dir)}
 	}
-	// record.Cluster is the plan in the backup. Older releases kept none for reset and mend.
+	// record.Cluster is the plan in the backup.
 	if record.Cluster == nil {
 		if record.Command == CommandReset || (r.Mend != nil && isMendOfFiles(tx)) {
 			return a.finishUnplanned(ctx, r, so, tx, &record.Record)

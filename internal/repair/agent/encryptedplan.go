@@ -18,7 +18,7 @@ import (
 //
 // Only a command that applies the plan needs the second one. Its hash shows any damage.
 
-// encryptedPlan is that second plan. Older releases have not packed its Text.
+// encryptedPlan is that second plan. Its Text may be packed.
 type encryptedPlan struct {
 	Envelope crypt.Envelope `json:"key"`
 	Text     []byte         `json:"text"`

@@ -34,7 +34,7 @@ type activity struct {
 	// newest of them.
 	recoverypoint.Recent
 	// tables has the newest timestamps by table id, committed or not. addWrite adds them.
-	tables map[int64]*tableWrites
+	tables map[int64]*recoverypoint.Recent
 	// ingested are the tables with an ingest after the last compaction of the log, or with a file
 	// in import/.
 	ingested map[int64]report.Ingest
@@ -45,17 +45,11 @@ type activity struct {
 	afterSplit bool // an unapplied split was seen: later entries are of a part of the range
 }
 
-// tableWrites has the newest timestamps of one table in a replica.
-type tableWrites struct {
-	recoverypoint.Recent
-	lastCommit mvcc.TS
-}
-
 // clone returns a copy that shares no memory with a.
 func (a activity) clone() activity {
 	a.Recent, a.tables, a.ingested = a.Recent.Clone(), maps.Clone(a.tables), maps.Clone(a.ingested)
 	for id, t := range a.tables {
-		a.tables[id] = &tableWrites{t.Clone(), t.lastCommit}
+		a.tables[id] = new(t.Clone())
 	}
 	return a
 }
@@ -74,23 +68,19 @@ func (a *activity) addStamps(raisesMark bool, stamps ...mvcc.TS) {
 	}
 }
 
-// addWrite adds a write to an encoded key, and returns the timestamps of its table.
-func (a *activity) addWrite(raisesMark bool, key []byte, stamps ...mvcc.TS) *tableWrites {
+// addWrite adds a write to an encoded key.
+func (a *activity) addWrite(raisesMark bool, key []byte, stamps ...mvcc.TS) {
 	a.addStamps(raisesMark, stamps...)
 	t := a.table(keyrange.TableOf(key))
 	for _, ts := range stamps {
 		t.Add(ts)
 	}
-	return t
 }
 
 // addVersion adds the timestamps of a write record. It ignores a start_ts after the commit_ts,
 // which only damage can cause. That timestamp would raise the mark, and so hide a lag.
 func (a *activity) addVersion(raisesMark bool, key []byte, commit mvcc.TS, w mvcc.Peeked) {
-	t := a.addWrite(raisesMark, key, commit, min(w.StartTS, commit))
-	if w.Type == mvcc.WritePut || w.Type == mvcc.WriteDelete {
-		t.lastCommit = max(t.lastCommit, commit)
-	}
+	a.addWrite(raisesMark, key, commit, min(w.StartTS, commit))
 }
 
 // addIngest adds an ingest at an encoded key. Its rows have timestamps of any age, which prove
@@ -105,12 +95,12 @@ func (a *activity) addIngest(key []byte, sign report.Ingest) {
 }
 
 // table returns the timestamps of a table, and adds the table if it is new.
-func (a *activity) table(id int64) *tableWrites {
+func (a *activity) table(id int64) *recoverypoint.Recent {
 	t := a.tables[id]
 	if t == nil {
-		t = new(tableWrites)
+		t = new(recoverypoint.Recent)
 		if a.tables == nil {
-			a.tables = map[int64]*tableWrites{}
+			a.tables = map[int64]*recoverypoint.Recent{}
 		}
 		a.tables[id] = t
 	}
@@ -127,8 +117,7 @@ func (a *activity) line(store, region uint64) *report.Activity {
 	for _, id := range slices.Sorted(maps.Keys(a.tables)) {
 		l.Tables = append(l.Tables, report.TableActivity{Table: id, Last: a.tables[id].Mark(),
 			PauseMS: a.tables[id].Pause().Milliseconds(), Sporadic: a.tables[id].Sporadic(),
-			Importing: a.ingested[id] != 0, Ingest: a.ingested[id],
-			LastCommit: a.tables[id].lastCommit})
+			Importing: a.ingested[id] != 0, Ingest: a.ingested[id]})
 	}
 	return l
 }

@@ -61,14 +61,14 @@ func (c *collector) addEarlierRepairs(repairs []*journal.Tx) error {
 }
 
 // doubt returns why transactions may be torn or missing after the plan. It returns nil if they are
-// verified to be whole, and lost stores cannot have had others. Plans of older releases have no
-// Consistency. Such a plan counts as verified only if it is a rewind.
+// verified to be whole, and lost stores cannot have had others. A plan without a Consistency
+// counts as verified only if it is a rewind.
 func (p *earlierPlan) doubt() *report.Consistency {
 	mayMissCommits := p.Consistency != nil && p.Consistency.Outage != nil &&
 		p.Consistency.Outage.WorkedUntil != 0
 	switch {
 	case p.Consistency == nil && p.ToTS == 0:
-		return &report.Consistency{State: report.TxnsNotProvable, OldVersion: true}
+		return &report.Consistency{State: report.TxnsNotProvable, NoEvidence: true}
 	case !p.Consistency.Verified() || mayMissCommits:
 		p.Consistency.Partial = nil // the list is too long for the head of a report
 		return p.Consistency

@@ -373,7 +373,7 @@ func VerifyPublished(s *scan.Store, tx *journal.Tx, e raftlog.Edit) error {
 	if err != nil {
 		return err
 	}
-	if sum != tx.J.Proof && tx.J.Proof != "" { // journals of older versions have no digest
+	if sum != tx.J.Proof && tx.J.Proof != "" {
 		return NotVerified(s, "the raft store does not contain the staged data")
 	}
 	return nil

@@ -152,7 +152,7 @@ func findObstacle(s *scan.Store, r scan.Region, met func(error)) (string, error)
 		if err == nil && has && r.Apply != nil && first > r.Apply.AppliedIndex+1 {
 			return Forgotten, nil
 		}
-		// A rule that only older releases enforce does not count.
+		// A rule that only older releases of TiKV enforce does not count.
 		if v.Consequence != raftstate.StopsOldLines {
 			return "TiKV would not start the region: " + v.Message, nil
 		}

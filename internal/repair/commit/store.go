@@ -40,7 +40,7 @@ func WontStart(s *scan.Store) (out []uint64, err error) {
 }
 
 // failsStartCheck tells whether a region violates a start rule. It ignores the rules that only
-// older releases enforce.
+// older releases of TiKV enforce.
 func failsStartCheck(s *scan.Store, r *scan.Region) (bool, error) {
 	raft, err := s.RaftStateOf(r.ID)
 	if err != nil {

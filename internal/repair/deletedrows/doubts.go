@@ -20,7 +20,7 @@ const (
 	// written later, without the undo files of a store that may have more rows.
 	OtherStores Doubt = "other-stores"
 	// Unlisted: a store has log entries or a snapshot that only TiKV can apply, or rows have no
-	// region record on any store. Or the undo files are those of an earlier release.
+	// region record on any store. Or the undo files are bare: see keptrows.Opened.
 	Unlisted Doubt = "unlisted-versions"
 	// MaybeCollected: GC may have deleted the previous versions.
 	MaybeCollected Doubt = "maybe-collected"

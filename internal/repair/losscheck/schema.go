@@ -47,7 +47,7 @@ func newSchemaShare(answer Schema, live []Replica, damaged bool) *schemaShare {
 	case answer.Split != nil:
 		s.read = answer.Split.Read
 	case len(s.tables) > 0 && slices.ContainsFunc(s.replicas, hasEntireSchema):
-		// The replica must show it, because reports of 0.5.0 and earlier never have Split.
+		// The replica must show it, because the lack of Split proves nothing.
 		s.read, s.inOneRegion = report.DefinitionKeys(), true
 	}
 	return s

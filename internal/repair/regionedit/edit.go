@@ -73,7 +73,7 @@ func Define[A Arguments](commands ...Command) {
 		decoders[c] = func(b []byte) (Arguments, error) {
 			var args A
 			err := json.Unmarshal(b, &args)
-			return args.Absolute(), err // older versions stored paths as they were typed
+			return args.Absolute(), err // the paths may be as they were typed
 		}
 	}
 }

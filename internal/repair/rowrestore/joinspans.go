@@ -112,8 +112,7 @@ func describeSentRow(x *row, sent report.Rows, p *report.JoinRows) replicaRow {
 	if sent.AllTypes {
 		return replicaRow{row: x, intact: sent.IntactIn, completeAfter: p.Resolved}
 	}
-	// An older release has sent these rows. It sends only Put and Delete locks, and leaves out old
-	// records up to the safe point.
+	// The store has sent only Put and Delete locks, and has left out records up to the safe point.
 	return replicaRow{row: x, intact: sent.IntactIn, completeAfter: p.SafePoint,
 		onlyPutDeleteLocks: true}
 }

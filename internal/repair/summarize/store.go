@@ -73,7 +73,7 @@ func listLossesOfEdit(res *agent.Result) (tables []loss.Table) {
 	}
 	if res.Losses != nil {
 		tables = listTables(res.Losses, nil)
-	} else if res.MayLack != "" { // the result of an older release
+	} else if res.MayLack != "" { // names the data only in words
 		addKeys(res.MayLack, loss.Possible, "", 0)
 	}
 	for _, l := range res.Lines {
@@ -92,7 +92,7 @@ func listLossesOfEdit(res *agent.Result) (tables []loss.Table) {
 }
 
 // describeRanges names the keys from the first to the last of a table's ranges.
-// The result of an older release has none, and then any key may be affected.
+// Without such a range, any key may be affected.
 func describeRanges(all []problem.KeyRows, table int64) string {
 	hull := problem.KeyRows{Table: table}
 	own := slices.DeleteFunc(slices.Clone(all),

@@ -70,8 +70,8 @@ func listCandidates(ids []int64, cause replicastate.LossCause,
 	return tables
 }
 
-// listTablesFromTotals is listTables for a plan without a loss statement. That is the plan of an
-// old release, or one that rewinds a store without its cluster. It names its data only in words.
+// listTablesFromTotals is listTables for a plan without a loss statement, such as one that
+// rewinds a store without its cluster. It names its data only in words.
 func listTablesFromTotals(p *plan.Plan) (tables []loss.Table) {
 	add := func(keys string, c loss.Certainty, cause replicastate.LossCause, anyAge bool) {
 		tables = append(tables, loss.Table{Keys: cmp.Or(keys, "keys of no known table"),

@@ -247,9 +247,8 @@ func (j dirJournal) isHalfWay() bool {
 
 // derivePhase returns the phase that follows from the journals of the repair.
 //
-// It also works for older releases. These write no journal on an unchanged store, and undo one
-// store without fencing the others. So one undone and one repaired store mean PartlyUndone, even
-// without a fence.
+// An unchanged store may have no journal, and an undo may not have fenced the other stores. So one
+// undone and one repaired store mean PartlyUndone, even without a fence.
 func (r *clusterRepair) derivePhase() Phase {
 	// In a directory of PD, a repair of stores only moves a cache. So such a directory counts only
 	// while that move is unfinished, or if the repair has no store at all.

@@ -127,7 +127,7 @@ type anyRecord struct {
 		Dirs    []string             `json:"repair_dirs"`
 		PDDirs  []string             `json:"pd_dirs"`
 	} `json:"preview"`
-	// PreviewRegions follow the header. Older releases have them in Preview.
+	// PreviewRegions follow the header. In a file without one, they are in Preview.
 	PreviewRegions []agent.RegionResult `json:"preview_regions"`
 	// Lines are set by the commands that edit single regions, such as cut-tail.
 	Lines []agent.RegionResult `json:"lines"`
@@ -201,7 +201,7 @@ func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string)
 			record.Force))))
 		j.Idle = !slices.Contains(j.Plan.Changes, b.StoreID)
 		// Idle stores are sure to have a backup only if one command has reached all stores
-		// (Places). Journals of older releases, which made no such backup, have no Sequence.
+		// (Places). A journal without a Sequence does not promise that, either.
 		withIdle := t.J.Sequence > 0 && len(j.Places) > 0
 		b.OtherStores = otherStores(clusterPlan, b.StoreID, withIdle)
 	}
@@ -236,8 +236,7 @@ func planOf(t *journal.Tx) *plan.Plan {
 	return nil
 }
 
-// otherStores returns the stores that have a backup of a plan, without this one. An older release,
-// and apply for one store at a time, may have left out the idle ones.
+// otherStores returns the stores that have a backup of a plan, without this one.
 func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
 	var out []uint64
 	for _, s := range p.Stores {

@@ -160,7 +160,7 @@ var askChoose = rpc.New("backups/choose", (*directory).choose).Checked(
 
 func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
 	command := "discard"
-	// Accept the directory of TiFlash's proxy: an older release may have repaired it.
+	// Accept the directory of TiFlash's proxy, which may have a repair to undo.
 	l.o.Overrides.TiFlash = true
 	l.request = r
 	if !r.Discard {

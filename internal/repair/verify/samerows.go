@@ -16,8 +16,8 @@ import (
 // by itself, and Compare compares the hashes. Healthy replicas differ in garbage, in dropped tables
 // and in the expiry times of RawKV pairs. This file keeps these differences from counting.
 
-// hashRule returns the rule by which all stores hash their replicas; nil for a plan of an older
-// version. It depends on the plan alone, so it is the same on each store and at each time.
+// hashRule returns the rule by which all stores hash their replicas; nil for a plan without
+// SameRows. It depends on the plan alone, so it is the same on each store and at each time.
 func hashRule(p *plan.Plan) *scan.HashRule {
 	if p.SameRows == nil {
 		return nil

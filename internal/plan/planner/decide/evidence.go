@@ -227,7 +227,7 @@ func (e *txnEvidence) lookUpKey(user []byte, start mvcc.TS) report.TxnKeyAt {
 	if len(k.Replicas) == 1 {
 		k.Replicas = nil
 	}
-	// If the answer of the kept replica may miss records, the lock in any report can be one of them.
+	// If the answer of the kept replica may miss records, any reported lock can be one of them.
 	isOwn := func(l *report.LockReport) bool { return l.StartTS == start }
 	if k.State == report.KeyMissing && e.state(user, start) == keyUnknown &&
 		slices.ContainsFunc(e.locksAt(user), isOwn) {

@@ -26,8 +26,8 @@ func ListUnfinished(reports report.Input, q report.UnfinishedQuery) ([]report.Un
 	}
 	named := namedTxns{}
 	reports.Locks = filter(reports.Locks, func(l *report.LockReport) bool {
-		// Skip the leftovers of regions that a store no longer has. Skip pessimistic locks in a log,
-		// too: a statement that was rolled back leaves its key without a trace.
+		// Skip the leftovers of regions that a store no longer has. Skip pessimistic locks in a
+		// log, too: a statement that was rolled back leaves its key without a trace.
 		isPessimistic := l.Lock().Pessimistic()
 		if l.RegionID != 0 && !(isPessimistic && l.Index > 0) {
 			named.add(l.Key, l.Lock()).isHeld = true
@@ -37,7 +37,8 @@ func ListUnfinished(reports report.Input, q report.UnfinishedQuery) ([]report.Un
 	for _, p := range q.Prewrites {
 		named.add(p.UserKey, p.Lock)
 	}
-	r, n := ChooseOnly(withLateKeys(reports), plan.Options{OnlyLists: true, Running: q.Settled != 0})
+	opt := plan.Options{OnlyLists: true, Running: q.Settled != 0}
+	r, n := ChooseOnly(withLateKeys(reports), opt)
 	if r == nil {
 		return nil, n
 	}

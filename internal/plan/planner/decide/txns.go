@@ -227,7 +227,7 @@ func (tj *txnJudge) newCommitRules(locked []*lockedTxn) *txn.Judge {
 func (tj *txnJudge) searchCommits(rules *txn.Judge, locked []*lockedTxn) (pending bool) {
 	q := tj.commitsQuestion(tj.LastTS(), slices.DeleteFunc(slices.Clone(locked),
 		func(t *lockedTxn) bool { return rules.Late(t.TxnKey) != "" }))
-	if q == nil || !tj.HasActivity {
+	if q == nil {
 		return false
 	}
 	// With --to-ts consistent, a first plan has chosen T (Found). It has asked about all locks and

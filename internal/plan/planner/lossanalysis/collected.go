@@ -99,7 +99,7 @@ func (la *Analysis) askVariablesTable(needed bool) {
 func (la *Analysis) filesRefuteSavedSafePoint() bool {
 	_, _, stated := la.StatedSafePoint()
 	safePoint, _, _ := la.SafePoint()
-	if stated || !la.Rewinds() || safePoint > la.Opt.ToTS || !la.HasActivity {
+	if stated || !la.Rewinds() || safePoint > la.Opt.ToTS {
 		return false
 	}
 	found := la.noteTracedLosses(decide.AnswerOptional)
@@ -112,8 +112,7 @@ func (la *Analysis) rewindsWithUnsureSafePoint() bool {
 	safePoint, _, exact := la.SafePoint()
 	// An old directory of PD may have missed later runs of GC.
 	onlyLowerBound := !exact || la.HasOldPD()
-	// Stores whose reports have an older format are not asked for traces.
-	return onlyLowerBound && safePoint <= la.Opt.ToTS && la.Rewinds() && la.HasActivity
+	return onlyLowerBound && safePoint <= la.Opt.ToTS && la.Rewinds()
 }
 
 // gcFinding sums up the search of all stores for traces of GC.

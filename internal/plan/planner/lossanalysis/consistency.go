@@ -72,7 +72,7 @@ func (la *Analysis) newVerdict(times *recoverypoint.Time, newestCommit mvcc.TS,
 		Incomplete: la.Tables(incomplete),
 		GivenUp:    la.Tables(la.disputedKeys()),
 		Unanswered: la.Evidence.Unanswered,
-		OldVersion: la.oldReportMayHideLag(),
+		NoEvidence: !la.HasActivity && la.MayLag(),
 		Stuck:      la.StuckCount,
 		Completed:  la.CompletedCount,
 	}
@@ -81,10 +81,6 @@ func (la *Analysis) newVerdict(times *recoverypoint.Time, newestCommit mvcc.TS,
 // lastKeptTS returns the newest commit_ts that the repair keeps: T, or without a rewind the end of
 // time.
 func (la *Analysis) lastKeptTS() mvcc.TS { return cmp.Or(la.Opt.ToTS, mvcc.MaxTS-1) }
-
-// oldReportMayHideLag tells whether a replica may lag, while the report of an older release lacks
-// the evidence to tell.
-func (la *Analysis) oldReportMayHideLag() bool { return !la.HasActivity && la.MayLag() }
 
 // disputedKeys returns the keys at which replicas differ or may differ, and nothing proves
 // one right. The plan keeps the rows of one replica there, and gives up those of the others.

@@ -76,13 +76,9 @@ func (df *doubtFinder) lastWriteOf(store uint64) mvcc.TS {
 func (df *doubtFinder) activeTablesUnknown(p *report.PeerReport, activity report.Activity,
 	receivedUntil mvcc.TS) bool {
 	store := df.Store(p.StoreID)
-	if !store.HasActivity() {
-		return true // the report is from an old release
-	}
-	if p.HasSnapshot() || (store.RawData && !p.Quiet()) {
+	if !store.HasActivity() || p.HasSnapshot() || (store.RawData && !p.Quiet()) {
 		return true // the activity covers neither unapplied snapshots nor writes of RawKV
 	}
-	// Some older releases report the mark of a replica, but not its tables.
 	writtenRecently := activity.Mark != 0 &&
 		activity.Mark >= recoverypoint.Before(receivedUntil, recoverypoint.Window)
 	return writtenRecently && activity.Tables == nil

@@ -16,9 +16,9 @@ import (
 // This file gathers the facts by which internal/ops/recommend/choice weighs a rewind against
 // keeping all commits. They do not move the consistent time.
 
-// describeOutage returns nil if no region can be missing writes. It also does so for the reports of
-// old releases, which show no lag, unless commits may be lost. missing has the oldest write that
-// each range is known to be missing.
+// describeOutage returns nil if no region can be missing writes. It also does so for reports
+// without activity, which show no lag, unless commits may be lost. missing has the oldest write
+// that each range is known to be missing.
 func (la *Analysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoint.Time,
 	missing decide.Lags) *report.Outage {
 	if la.Alone() {

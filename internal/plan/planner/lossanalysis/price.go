@@ -34,7 +34,7 @@ func (la *Analysis) askAhead(at mvcc.TS) {
 		}
 	}
 	la.askPrice(at, decide.AnswerOptional)
-	if la.HasActivity && len(la.Tears) > 0 {
+	if len(la.Tears) > 0 {
 		la.Ask(la.notes, la.changesQuestion(at), decide.AnswerOptional)
 	}
 	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
@@ -82,7 +82,7 @@ func (la *Analysis) commitsAfter(at mvcc.TS) *report.Price {
 	return &report.Price{Commits: all.Count(), Estimated: all.Count() > 0}
 }
 
-// askPrice is ask for the priceQuestion. Stores with an old format of reports are not asked.
+// askPrice is ask for the priceQuestion.
 func (la *Analysis) askPrice(at mvcc.TS, needed bool) bool {
-	return la.HasActivity && la.Ask(la.notes, la.priceQuestion(at), needed)
+	return la.Ask(la.notes, la.priceQuestion(at), needed)
 }

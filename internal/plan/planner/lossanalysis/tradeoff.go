@@ -29,7 +29,7 @@ func (la *Analysis) weighRewinds(verdict *report.Consistency) {
 		return // no count can speak for a rewind
 	}
 	q := la.changesQuestion(o.ConsistentTS)
-	if la.HasActivity && !verdict.Unanswered { // other answers can still move the time
+	if !verdict.Unanswered { // other answers can still move the time
 		la.Ask(la.notes, q, decide.AnswerOptional)
 	}
 	answers := la.Answers(q.ID)

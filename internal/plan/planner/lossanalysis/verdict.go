@@ -195,7 +195,7 @@ func (la *Analysis) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.T
 		return
 	}
 	if !la.HasActivity {
-		return // the reports are from an older release
+		return // nothing shows which replicas were being written
 	}
 	// Prefer the offer of the earlier plan that has chosen T (Found), if it is early enough.
 	// Otherwise the stores count the price. The plan does not wait for that answer.

@@ -33,8 +33,8 @@ type Opened struct {
 	Kept  *newer.Kept
 	// Best is that of the Request.
 	Best []cluster.Span
-	// IsBare tells that Write has not run, as in earlier releases. The saved files then have
-	// neither unapplied entries nor the schema, and only some locks and long values.
+	// IsBare tells that Write has not run. The saved files then have neither unapplied entries
+	// nor the schema, and only some locks and long values.
 	IsBare bool
 }
 

@@ -22,18 +22,12 @@ type Note struct {
 
 // ReadNote returns the note of the rewind tx. If that cannot be read, it is empty.
 func ReadNote(fs fsys.FS, tx *journal.Tx) Note {
-	var stored struct {
-		Note
-		Paths []string `json:"files"` // of earlier releases
-	}
+	var stored storedNote
 	content, err := fsys.ReadFile(fs, fs.PathJoin(tx.Backup(), noteName), fsys.SmallFile)
 	if err != nil || json.Unmarshal(content, &stored) != nil {
 		return Note{}
 	}
-	for _, path := range stored.Paths {
-		stored.Files = append(stored.Files, plan.RowsFile{Path: path})
-	}
-	return stored.Note
+	return stored.upgrade()
 }
 
 // AddToNote adds to the note of the rewind tx, durably.

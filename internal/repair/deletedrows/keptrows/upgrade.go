@@ -8,6 +8,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -48,4 +49,17 @@ func (h hashedNotes) upgrade(db *rocks.DB) error {
 		}
 	}
 	return nil
+}
+
+// storedNote is the Note of any release. Paths is the older form of Files.
+type storedNote struct {
+	Note
+	Paths []string `json:"files"`
+}
+
+func (n storedNote) upgrade() Note {
+	for _, path := range n.Paths {
+		n.Files = append(n.Files, plan.RowsFile{Path: path})
+	}
+	return n.Note
 }

@@ -55,7 +55,7 @@ type Result struct {
 	Doubts []deletedrows.Doubt `json:"doubts"`
 	// MissingStores took part in the rewind, and may have rows that no other store has.
 	MissingStores []uint64 `json:"missing_stores,omitempty"`
-	// BareStores have only the undo files that earlier releases keep.
+	// BareStores are those with keptrows.Opened.IsBare.
 	BareStores []uint64 `json:"stores_with_bare_undo_files,omitempty"`
 	// UnprovenRows counts the rows whose previous version may be gone.
 	UnprovenRows int64 `json:"rows_without_before,omitempty"`

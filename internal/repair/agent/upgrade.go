@@ -18,8 +18,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Older releases kept no plan in the backup of a reset or a mend. This file finishes such an
-// "unplanned" repair if it was interrupted.
+// In the undo files of older releases, plan.json is only a backupRecord, with the entire plan and
+// the entire preview in it. The text of an encryptedPlan is not packed. Idle stores have no undo
+// files. A reset or a mend may have kept no plan at all: this file finishes such an "unplanned"
+// repair if it was interrupted.
 
 // unplannedRecord is the record of a reset or a mend of a release that kept no plan for these
 // commands.
