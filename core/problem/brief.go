@@ -4,10 +4,7 @@ package problem
 // file, such as a wrong checksum, Brief has the consequence for the operator in its place.
 func (j Record) Brief() string {
 	const partlyUnreadable = "the file is damaged, and not all of it can be read"
-	if p, ok := Decode[WALDamage](j); ok && p.Unknown {
-		return "the write-ahead log has records that TiKV never writes: the writes after them " +
-			"cannot be read"
-	} else if ok && p.Undecodable {
+	if p, ok := Decode[WALDamage](j); ok && p.Undecodable {
 		return "the write-ahead log is damaged or incomplete: the store may be missing recent " +
 			"writes"
 	}
