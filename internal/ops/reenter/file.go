@@ -115,10 +115,6 @@ type closing struct {
 	doubts []deletedrows.Doubt
 }
 
-// noEnd is the doubt about a file without that field, and the problem by which the operator accepts
-// it. Release 0.8.0 and earlier wrote such files.
-const noEnd = "no-end"
-
 // extent is the place of some lines in the file.
 type extent struct{ offset, length int64 }
 

@@ -14,8 +14,7 @@ import (
 const (
 	journalDatabase, journalName = "tikv_repair", "reentered"
 	journal                      = journalDatabase + "." + journalName
-	// The journal of release 0.10.0 and earlier has no such column.
-	rowCountColumn = "row_count BIGINT UNSIGNED"
+	rowCountColumn               = "row_count BIGINT UNSIGNED"
 )
 
 // errEnteredMeanwhile means that another run has entered a transaction of the group.
@@ -27,16 +26,7 @@ func (s *session) createJournal() error {
 	if err != nil {
 		return err
 	}
-	const duplicateColumn, unknownColumn = 1060, 1054
-	_, err = s.hasRow("SELECT row_count FROM %s LIMIT 0", journal)
-	if errorNumber(err) != unknownColumn {
-		return err
-	}
-	_, err = s.exec("ALTER TABLE " + journal + " ADD " + rowCountColumn)
-	if errorNumber(err) == duplicateColumn { // another run has added it
-		return nil
-	}
-	return err
+	return s.upgradeJournal()
 }
 
 // readJournal returns the number of rows for those of some ids that the journal has; 0 if it does

@@ -14,9 +14,6 @@ import (
 // wrong PD, "remove store 4" would remove a healthy store of another cluster. So this file checks
 // that PD, the stores and the state file have the same cluster id.
 
-// olderStateFile is the name that the state file had up to release 0.10.
-func olderStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
-
 // checkStateCluster refuses unless the state file of an unfinished run, and the stores, belong to
 // the cluster with the id pdCluster.
 func (r *run) checkStateCluster(in restart.Input, pdCluster uint64) error {

@@ -41,8 +41,7 @@ func (r *run) pauseFeeds(ctx context.Context, s restart.Step) error {
 }
 
 // pauseInDeployment tells the deployment of each log backup that a step is about. That is no step
-// of its own: it must also follow an isolation, a pause by someone else, and the steps that an
-// older release has saved.
+// of its own: it must also follow an isolation, a pause by someone else, and upgradeFeeds.
 func (r *run) pauseInDeployment(ctx context.Context) error {
 	var tasks []string
 	for _, s := range r.saved.Steps {

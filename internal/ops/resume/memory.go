@@ -59,9 +59,7 @@ type savedState struct {
 	// StepRuns has the command (Step.Run) of each step that has one, by its index in Steps. It is
 	// stored apart, so that each run can add its own flags. Only save and parseState use it.
 	StepRuns map[int]hint.Message `json:"step_runs,omitempty"`
-	// Runs, by the titles of the steps, and Discard are its forms in older releases.
-	Runs    map[string]hint.Message `json:"runs,omitempty"`
-	Discard hint.Message            `json:"discard,omitempty"`
+	olderRuns
 
 	// Steps are all steps in their order. Done counts the completed ones. Finished is the time
 	// at which the last one was done; "" until then.
@@ -145,7 +143,7 @@ func parseState(file string, b []byte) (*savedState, error) {
 
 // save makes the progress durable.
 func (r *run) save() error {
-	r.saved.Deployment = cmp.Or(r.saved.Deployment, r.Deployment) // older releases have noted none
+	r.saved.Deployment = cmp.Or(r.saved.Deployment, r.Deployment)
 	r.saved.StepRuns = map[int]hint.Message{}
 	for i, s := range r.saved.Steps {
 		if s.Run != nil {

@@ -27,9 +27,6 @@ import (
 //   - With --state, the cache has only a link to that file, so that status finds it.
 //   - If the cache is not writable, the file is in the working directory.
 //   - Kubernetes keeps the content, too, for a run on another machine: see Launcher.Keep.
-//
-// Up to release 0.10, the state was both in resume-CLUSTER.json in the working directory, and in
-// resume-REPAIR.json in the cache. A run that continues such a state deletes both.
 
 // onlyPDPrefix begins the id of a repair of only PD. No store knows that id.
 const onlyPDPrefix = "pd-"
@@ -79,7 +76,7 @@ func (o owner) isAt(m *savedState) bool {
 // names in the state. The id of the repair then decides, unless one side is a copy.
 func (o owner) mayBeAt(m *savedState) bool {
 	switch {
-	case m.Flags == nil: // the oldest releases have noted no place at all
+	case m.Flags == nil: // the state names no place at all
 		return true
 	case o.deployment != "" && m.Deployment != "", o.hasMoved, m.OldStores != nil:
 		return false

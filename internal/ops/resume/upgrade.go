@@ -2,9 +2,11 @@ package resume
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
@@ -14,7 +16,17 @@ import (
 // This file brings the state file of an older release into today's form. No other code knows the
 // older forms, or their titles. parseState calls upgrade for each state that it reads. Two parts
 // need the repair and the running PD, and follow as soon as the run has read these:
-// upgradeClusterID and upgradeSteps.
+// upgradeClusterID and upgradeSteps. Deployment and Flags may stay empty.
+
+// olderStateFile is the name that the state file had up to release 0.10, in the working directory.
+// The cache had a copy, resume-REPAIR.json. A run that continues such a state deletes both.
+func olderStateFile(cluster uint64) string { return fmt.Sprintf("resume-%d.json", cluster) }
+
+// olderRuns has the older forms of savedState.StepRuns. The keys of Runs are titles of steps.
+type olderRuns struct {
+	Runs    map[string]hint.Message `json:"runs,omitempty"`
+	Discard hint.Message            `json:"discard,omitempty"`
+}
 
 // upgrade makes the changes that need only the file.
 func (m *savedState) upgrade() {
@@ -37,7 +49,7 @@ func (m *savedState) upgrade() {
 			*s = protectCopies(*s)
 		}
 	}
-	m.Runs, m.Discard = nil, nil
+	m.olderRuns = olderRuns{}
 }
 
 // upgradeClusterID fills in the cluster id of an unfinished run, if it can. p may be nil.

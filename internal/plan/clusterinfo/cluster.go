@@ -19,7 +19,7 @@ import (
 // Info is what all reports say together. New sets all fields, and nothing changes them later.
 type Info struct {
 	Layout report.Layout
-	// HasActivity is true if report.StoreReport.HasActivity is for all stores.
+	// HasActivity is true if the reports of all stores have "activity" and "txn" lines.
 	HasActivity bool
 
 	input   report.Input

@@ -7,9 +7,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Rank holds all that decides which replica is the best. The planner, inspect --limits and the
-// commands that read rows use this one ranking. A caller leaves out the facts that it does not
-// know.
+// Rank holds all that decides which replica is the best. The planner and the commands that
+// read rows use this one ranking. A caller leaves out the facts that it does not know.
 type Rank struct {
 	StoreID uint64
 	// Region is the descriptor of the replica. For RankSpans, it must be the one at Index.

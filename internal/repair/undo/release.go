@@ -143,7 +143,7 @@ type Released struct {
 	State string `json:"state"`
 	Dir   string `json:"dir"`
 	// Compared counts the regions whose replicas are equal. NotCompared counts those with a replica
-	// on a store whose result has no hashes: an older version of the tool has written it.
+	// on a store whose result has no hashes.
 	Compared    int `json:"regions_compared,omitempty"`
 	NotCompared int `json:"regions_not_compared,omitempty"`
 }

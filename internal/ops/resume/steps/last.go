@@ -112,7 +112,7 @@ func lastRepairOf(p *plan.Plan) LastRepair {
 		LivingNodes: p.LivingNodes, ClusterID: p.ClusterID, KeptUntil: p.ToTS,
 		ForbidsTiDB: summarize.Plan(p).ForbidsTiDB()}
 	if p.LivingNodes == nil && slices.Contains(p.Forced, new(problem.LivingStore).Name()) {
-		r.LivingNodes = p.LostNodes // an older release has not noted which ones
+		r.LivingNodes = p.LostNodes // the plan does not say which ones
 	}
 	if c := p.Consistency; c != nil {
 		r.KeptUntil = cmp.Or(p.ToTS, c.TS, c.Newest)

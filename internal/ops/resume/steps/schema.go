@@ -16,7 +16,7 @@ import (
 )
 
 // The plan of a repair has the definitions of TiDB that PD must fit. If only PD was lost, there is
-// no plan, and that of an older release lacks them. This file then reads them from the stores.
+// no plan, and a stored plan may lack them. This file then reads them from the stores.
 
 var readReport = rpc.NewOutput("steps/report", rpc.Writes(local.writeReport))
 

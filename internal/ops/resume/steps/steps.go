@@ -87,7 +87,7 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *plan.Plan, error) {
 	}
 	var pds []rpc.Client
 	// last is the answer of the store whose repair began last. The stores may name different
-	// repairs, because older releases left no backup on a store that a plan did not change.
+	// repairs, because a store that a plan did not change may have no undo files.
 	var last facts
 	var editID string
 	for i, f := range all {

@@ -1,0 +1,21 @@
+package reenter
+
+// This file has what only the files and tables of older releases need.
+
+// noEnd is the doubt about a file whose last line has no field end, and the problem by which the
+// operator accepts it. Release 0.8.0 and earlier wrote such files.
+const noEnd = "no-end"
+
+// upgradeJournal adds rowCountColumn to the journal of release 0.10.0 and earlier.
+func (s *session) upgradeJournal() error {
+	const duplicateColumn, unknownColumn = 1060, 1054
+	_, err := s.hasRow("SELECT row_count FROM %s LIMIT 0", journal)
+	if errorNumber(err) != unknownColumn {
+		return err
+	}
+	_, err = s.exec("ALTER TABLE " + journal + " ADD " + rowCountColumn)
+	if errorNumber(err) == duplicateColumn { // another run has added it
+		return nil
+	}
+	return err
+}
