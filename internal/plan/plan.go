@@ -285,7 +285,7 @@ type RegionPlan struct {
 	WinnerStore uint64     `json:"winner_store,omitempty"`
 	KeptStores  []uint64   `json:"kept_stores,omitempty"`
 	Survivors   []Survivor `json:"survivors,omitempty"` // by store id
-	Loss        Loss       `json:"loss"`
+	Loss        RegionLoss `json:"loss"`
 	// CopyBytes estimates how much data PD has to copy until the region has as many replicas as
 	// before.
 	CopyBytes uint64 `json:"copy_bytes,omitempty"`
@@ -307,8 +307,8 @@ type Survivor struct {
 	Why  string `json:"why,omitempty"` // why it is not kept
 }
 
-// Loss describes the data that one region loses.
-type Loss struct {
+// RegionLoss describes the data that one region loses.
+type RegionLoss struct {
 	Certainty loss.Certainty `json:"certainty"`
 	// Entries are the log entries that a survivor has applied or knows to be committed, and that
 	// the result lacks.

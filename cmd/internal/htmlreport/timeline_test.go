@@ -87,7 +87,7 @@ func timeLines() map[string]timeCase {
 		TS: noon(0)}, Losses: losing(lacks(80, plan.FateLost, noon(second), noon(4*second)),
 		lacks(82, plan.FateLost, noon(2*second), 0), lacks(0, plan.FatePossible, 0, 0)),
 		Problems: []problem.Record{{Name: "missing-report", Details: []byte(`{"store_id":9}`)}},
-		Regions: []plan.RegionPlan{{Loss: plan.Loss{Entries: []plan.LostEntries{
+		Regions: []plan.RegionPlan{{Loss: plan.RegionLoss{Entries: []plan.LostEntries{
 			{Versions: 10, MaxCommitTS: noon(3 * second)}}}}}},
 		noon(second), noon(4*second), 0)
 	idle := ending(&plan.Plan{ToTS: noon(0)}, noon(-3*day), noon(0), noon(0)+1, noon(4*ms))

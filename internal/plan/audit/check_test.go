@@ -147,7 +147,7 @@ func (s *scene) ahead() {
 
 func (s *scene) nameLoss(last uint64) {
 	s.p.Regions = []plan.RegionPlan{{ID: 30,
-		Loss: plan.Loss{Entries: []plan.LostEntries{{StoreID: 2, First: 21, Last: last}}}}}
+		Loss: plan.RegionLoss{Entries: []plan.LostEntries{{StoreID: 2, First: 21, Last: last}}}}}
 }
 
 func (s *scene) rewind(ts mvcc.TS) { s.ahead(); s.p.ToTS = ts }

@@ -41,7 +41,7 @@ type Preview struct {
 	SpaceNeeded               int64
 	SpaceFree                 int64 // -1: unknown
 	// SpaceHeld is the size of the files that stay in use, and that the undo files link. LongBytes
-	// is that of rewrite.Deleted, plus the unapplied entries.
+	// is that of rewrite.DeletedValues, plus the unapplied entries.
 	SpaceHeld, LongBytes int64
 	SecondsNeeded        float64
 	// Unchanged: the store is already at T, and the rewind would write nothing.

@@ -21,11 +21,11 @@ import (
 // A rewind is large if it exceeds one of these limits. Nothing then copies its rows in the outage.
 const (
 	MaxSmallRecords   = 100_000  // deleted write records
-	MaxSmallLongBytes = 64 << 20 // Deleted.LongBytes
+	MaxSmallLongBytes = 64 << 20 // DeletedValues.LongBytes
 )
 
-// Deleted has these facts.
-type Deleted struct {
+// DeletedValues has these facts.
+type DeletedValues struct {
 	// ValueSSTs and ValueBlobs are the files with the long values of the deleted versions and of
 	// all locks. They map the numbers of the files to their sizes.
 	ValueSSTs, ValueBlobs map[uint64]uint64
@@ -38,7 +38,7 @@ type Deleted struct {
 	absent rocks.Spools
 }
 
-func (d *Deleted) merge(o *Deleted) {
+func (d *DeletedValues) merge(o *DeletedValues) {
 	maps.Copy(d.ValueSSTs, o.ValueSSTs)
 	maps.Copy(d.ValueBlobs, o.ValueBlobs)
 	d.LongBytes, d.absent = d.LongBytes+o.LongBytes, append(d.absent, o.absent...)
@@ -112,12 +112,12 @@ func (r *shardReader) noteAbsent(row []byte) {
 
 // EachAbsentRow calls fn for the changed rows without a value at T, in order. row is the database
 // key without a timestamp. It may leave out index entries.
-func (d *Deleted) EachAbsentRow(fn func(row []byte) error) error {
+func (d *DeletedValues) EachAbsentRow(fn func(row []byte) error) error {
 	return d.absent.Each(0, func(k ikey.Key, _ []byte) error { return fn(k.User) })
 }
 
 // AbsentBytes returns about the size of these rows as records.
-func (d *Deleted) AbsentBytes() int64 {
+func (d *DeletedValues) AbsentBytes() int64 {
 	_, bytes := d.absent.Size()
 	return bytes
 }

@@ -14,7 +14,7 @@ type Effect struct {
 	Tally        // of all keys of the store
 	Served Tally // of the keys in Options.Served
 
-	Deleted
+	DeletedValues
 	// ExistedAt tells whether a reader at t finds a row, so that counting the loss need not read
 	// the old SSTs again. row is its database key without a timestamp, and must have a write record
 	// that the rewind deletes. It knows nothing at another time than T, or with too many new rows.
@@ -47,7 +47,8 @@ type Effect struct {
 // NewEffect returns an effect that changes nothing.
 func NewEffect() *Effect {
 	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{},
-		Deleted:   Deleted{ValueSSTs: map[uint64]uint64{}, ValueBlobs: map[uint64]uint64{}},
+		DeletedValues: DeletedValues{ValueSSTs: map[uint64]uint64{},
+			ValueBlobs: map[uint64]uint64{}},
 		ExistedAt: func(mvcc.TS, []byte) (bool, bool) { return false, false }}
 }
 
@@ -64,7 +65,7 @@ func (e *Effect) merge(o *Effect) {
 		e.changed[number] += n
 	}
 	maps.Copy(e.gcFenced, o.gcFenced)
-	e.Deleted.merge(&o.Deleted)
+	e.DeletedValues.merge(&o.DeletedValues)
 	e.logChanged = e.logChanged || o.logChanged
 }
 

@@ -206,7 +206,7 @@ func (cp *changePlanner) replace(g *RegionReplicas, p *report.PeerReport) {
 	rp := cp.health.regionPlan(g, plan.DecisionHealthy)
 	rp.Reason = "one of its replicas is destroyed: " + why
 	rp.Cause = cp.health.causeWithCounts(g, plan.CauseBadReplica)
-	rp.New, rp.Loss, rp.CopyBytes = rp.Old, plan.Loss{Certainty: loss.None}, p.Bytes
+	rp.New, rp.Loss, rp.CopyBytes = rp.Old, plan.RegionLoss{Certainty: loss.None}, p.Bytes
 	rp.Survivors[slices.Index(g.Peers, p)].Why = why
 	cp.changes.regions = append(cp.changes.regions, rp)
 }
@@ -251,7 +251,7 @@ func (cp *changePlanner) explainRetirement(g *RegionReplicas) plan.RegionPlan {
 		rp.Reason = "older replicas get its keys back"
 	}
 	if cp.keys.ShareOf(g).losesRows {
-		rp.Loss = plan.Loss{Certainty: loss.Certain,
+		rp.Loss = plan.RegionLoss{Certainty: loss.Certain,
 			Notes: []string{"the region that gets its keys does not have its rows"}}
 	}
 	return rp

@@ -36,7 +36,7 @@ func (cp *changePlanner) createFrom(x AssignedRange) {
 	rp := plan.RegionPlan{ID: r.ID, Range: cp.rangeOf(r), Decision: plan.DecisionStale, Reason: why,
 		New: r, Cause: plan.Cause{Kind: plan.CauseOldReplica},
 		WinnerStore: replica.StoreID, KeptStores: []uint64{replica.StoreID},
-		Loss: plan.Loss{Certainty: loss.Possible}}
+		Loss: plan.RegionLoss{Certainty: loss.Possible}}
 	// If the replica may lack rows even after it has applied its log, take them from other
 	// replicas.
 	afterLog := cp.replicas.follow(replica)
@@ -77,13 +77,13 @@ func (cp *changePlanner) fillHole(at int) {
 			rp.Decision, rp.Reason = plan.DecisionCreate, "no survivor holds these keys"
 			rp.Cause.Kind = plan.CauseNoReplica
 			cp.notes.Lose(part.Span, plan.FateLost, replicastate.LossNoReplica)
-			rp.Loss = plan.Loss{Certainty: loss.Certain,
+			rp.Loss = plan.RegionLoss{Certainty: loss.Certain,
 				Notes: []string{"all data of this range are lost"}}
 		} else {
 			rp.Decision, rp.Reason = plan.DecisionStale, "it holds rows of which no replica is left"
 			rp.Cause.Kind = plan.CauseOrphanRows
 			cp.notes.Lose(part.Span, plan.FatePossible, replicastate.LossNoReplica)
-			rp.Loss = plan.Loss{Certainty: loss.Possible,
+			rp.Loss = plan.RegionLoss{Certainty: loss.Possible,
 				Notes: []string{"no record tells how old or how complete these rows are"}}
 		}
 		cp.create(rp, plan.Action{DeleteData: len(part.rows) == 0, Adopt: len(part.rows) > 0})

@@ -28,7 +28,7 @@ func (cp *changePlanner) keepEquallyDamaged(g *RegionReplicas) {
 		cp.effects.StoreLacksRecords[p.StoreID] = true
 	}
 	cp.keepAll(g, plan.CauseAlike, "all its replicas have the same rows",
-		plan.Loss{Certainty: loss.Possible,
+		plan.RegionLoss{Certainty: loss.Possible,
 			Notes: []string{"all copies may be missing records: " + g.best.Gaps}})
 }
 
@@ -149,11 +149,12 @@ func (cp *changePlanner) emptyLog(g *RegionReplicas, p *report.PeerReport, to ui
 		RegionID: g.id, Old: p.Fingerprint, Reason: why, Strategy: plan.DropUnapplied,
 		Apply: cp.planApply(p, to), New: state})
 	cp.keepAll(g, plan.CauseBadLog, "one of its replicas keeps its rows, and "+why,
-		plan.Loss{Certainty: loss.None})
+		plan.RegionLoss{Certainty: loss.None})
 }
 
 // keepAll adds a region to the plan that keeps all its replicas.
-func (cp *changePlanner) keepAll(g *RegionReplicas, cause plan.CauseKind, why string, l plan.Loss) {
+func (cp *changePlanner) keepAll(g *RegionReplicas, cause plan.CauseKind, why string,
+	l plan.RegionLoss) {
 	rp := cp.health.regionPlan(g, plan.DecisionHealthy)
 	rp.Cause, rp.Reason, rp.New, rp.Loss = plan.Cause{Kind: cause}, why, rp.Old, l
 	for i := range rp.Survivors {

@@ -20,10 +20,10 @@ import (
 // certain if the result lacks log entries that a survivor has applied, or that are known to be
 // committed. noteLostEntries then adds the problem CertainLoss. Without such entries, an unhealthy
 // region has a possible loss, and a healthy one has none.
-func (cp *changePlanner) noteLostEntries(g *RegionReplicas) plan.Loss {
+func (cp *changePlanner) noteLostEntries(g *RegionReplicas) plan.RegionLoss {
 	cp.noteUnknownWrites(g)
 	lost, remarks := cp.findLostEntries(g)
-	result := plan.Loss{Entries: lost, Notes: append(rivalNotes(g), remarks...)}
+	result := plan.RegionLoss{Entries: lost, Notes: append(rivalNotes(g), remarks...)}
 	switch {
 	case len(lost) > 0:
 		result.Certainty = loss.Certain
