@@ -44,6 +44,7 @@ func TestStories(t *testing.T) {
 			if err != nil {
 				d.Fatalf(t, "%v", err)
 			}
+			answerSearchForCommits(&in, opt)
 			p, problems := makeBothWays(in, opt)
 			if p == nil {
 				return tell(nil, problems)
@@ -69,6 +70,22 @@ func TestStories(t *testing.T) {
 			return tell(p, problems)
 		})
 	})
+}
+
+// answerSearchForCommits completes a story that has answers: no other key has a commit record.
+func answerSearchForCommits(in *report.Input, opt plan.Options) {
+	if len(in.Answers) == 0 {
+		return
+	}
+	p, _ := Make(*in, opt)
+	for _, q := range p.AllQuestions() {
+		for _, s := range in.Stores {
+			if report.AskCommits.Is(q) {
+				in.Answers = append(in.Answers, &report.Answer{StoreID: s.StoreID, Question: q.ID,
+					Fingerprint: s.Fingerprint, Value: new(report.FoundCommits)})
+			}
+		}
+	}
 }
 
 // checkOutline demands that an outline has the questions and the verdict of the entire plan.
