@@ -17,7 +17,7 @@ func TestUpgradeOfUnknownRecords(t *testing.T) {
 	}
 	unknown, other := in.Stores[0].Problems[0].At(1), in.Stores[0].Problems[1].At(1)
 	if unknown.Name() != "unsupported-format" || unknown.Severity() != problem.Fatal ||
-		unknown.Where() != "7.log" || other.Severity() != problem.Error {
+		unknown.Where() != "store 1, 7.log" || other.Severity() != problem.Error {
 		t.Errorf("%+v, %+v", unknown, other)
 	}
 }
