@@ -98,7 +98,7 @@ func (s *txnStore) answer(q report.Request) any {
 	return a
 }
 
-// listUnfinished answers the questions of decide.ListUnfinished, until it has none.
+// listUnfinished answers the questions of decide.ListUnfinished. One round must be enough.
 func listUnfinished(t *testing.T, q report.UnfinishedQuery,
 	stores ...*txnStore) []report.UnfinishedTxn {
 	t.Helper()
@@ -110,7 +110,7 @@ func listUnfinished(t *testing.T, q report.UnfinishedQuery,
 			if id == 1 && len(s.pending)+len(s.logged) > 0 {
 				last++
 			}
-			keys := map[uint64]string{1: "[a,) 5:1", 2: "[,a) 5:1", 3: "[,a) 5:2"}[id]
+			keys := map[uint64]string{1: "[a,) 5:3", 2: "[,a) 5:3", 3: "[A,a) 5:4"}[id]
 			fmt.Fprintf(&story, "region %d %s %[1]d1@1,%[1]d2@2 | | a=%[3]d c=%d | 6-%[3]dw", id,
 				keys, a, last)
 			if last > a {
@@ -283,12 +283,12 @@ func TestUnfinishedTxns(t *testing.T) {
 				commits: commits{"p": 12}, locks: locks{"S": put(false)}},
 				{store: 2, applied: map[uint64]uint64{1: 9, 2: 7}, commits: commits{"p": 12}}},
 			nil, report.TxnCommitted, 12,
-			"S locked (1 locked, 2 missing), p committed (1 committed, 2 committed)"},
+			"S locked, p committed (1 committed, 2 committed)"},
 		{"the other store shows it", []*txnStore{{store: 1, applied: map[uint64]uint64{1: 9, 2: 7},
 			commits: commits{"p": 12}}, {store: 2, applied: map[uint64]uint64{1: 9, 3: 6},
 			commits: commits{"p": 12}, locks: locks{"S": put(false)}}},
 			nil, report.TxnCommitted, 12,
-			"S locked (1 missing, 2 locked), p committed (1 committed, 2 committed)"},
+			"S locked, p committed (1 committed, 2 committed)"},
 	} {
 		list := listUnfinished(t, report.UnfinishedQuery{PD: c.pd}, c.stores...)
 		if len(list) != min(len(c.state), 1) {
