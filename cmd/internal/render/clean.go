@@ -24,9 +24,7 @@ import (
 //     clean registers them under the new path.
 //   - It replaces the files that a linked copy shares by copies.
 func (r CommandInfo) Clean(res *clean.Result) *term.Doc {
-	dirs := slices.DeleteFunc(slices.Clone(res.Dirs), func(d *clean.Dir) bool {
-		return d.State == commit.StateUnchanged
-	})
+	dirs := keep(res.Dirs, func(d *clean.Dir) bool { return d.State != commit.StateUnchanged })
 	if len(dirs) == 0 {
 		return new(term.Doc)
 	}
@@ -34,23 +32,18 @@ func (r CommandInfo) Clean(res *clean.Result) *term.Doc {
 		s.Title("Clean %s", nameDirs(dirs))
 		s.addSettings(dirs)
 		var changes, checks term.Doc
-		// Most directories have files moved into the backup. Some get an entry in file.dict.
 		moved := slices.DeleteFunc(slices.Clone(dirs), movesNothing)
 		for _, g := range groupBy(moved, movedName) {
 			changes.Item(term.Removed, "%s moved to the undo files: %s", movedName(g[0]),
 				nameDirs(g))
 		}
-		withKeys := slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
-			return d.KeysFrom == ""
-		})
+		withKeys := keep(dirs, func(d *clean.Dir) bool { return d.KeysFrom != "" })
 		addList(&changes, withKeys, s.listLimit, func(to *term.Doc, d *clean.Dir) {
 			to.Item(term.Added,
 				"%s entered into file.dict, which has the keys of the files in %s",
 				d.Dir, d.KeysFrom)
 		}, addRestCount)
-		linked := slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
-			return d.LinkedFiles == 0
-		})
+		linked := keep(dirs, func(d *clean.Dir) bool { return d.LinkedFiles > 0 })
 		addList(&changes, linked, s.listLimit, func(to *term.Doc, d *clean.Dir) {
 			to.Item(term.Changed, "%s gets its own copy of %s (%s) that a linked copy shares",
 				d.Dir, humanize.Plural(d.LinkedFiles, "file", "files"),
@@ -111,8 +104,7 @@ type setting struct {
 }
 
 // addSettings lists the settings that stores lose with last_tikv.toml. Each level of danger gets a
-// section, in which the settings of all stores are grouped by name. Lines added to Verbose() show
-// with --verbose, and lines added to Brief() show without it.
+// section, in which the settings of all stores are grouped by name.
 func (s *screen) addSettings(dirs []*clean.Dir) {
 	withSettings := 0 // the stores that have a last_tikv.toml
 	for _, d := range dirs {

@@ -139,7 +139,6 @@ func addOverview(d *term.Doc, stores []*describe.Inspection, pds []*describe.PD)
 	}
 	d.Gap()
 	for _, p := range pds {
-		// Backticks mark a suggested command, and %D its data directories.
 		d.Line("PD knows %s. For its details: `inspect %D`",
 			humanize.Plural(len(p.Evidence.Stores), "store", "stores"), p.Evidence.Dirs)
 	}

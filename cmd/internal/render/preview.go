@@ -7,6 +7,8 @@
 package render
 
 import (
+	"slices"
+
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -148,6 +150,10 @@ func groupBy[T any, K comparable](all []T, key func(T) K) (groups [][]T) {
 		groups[at[k]] = append(groups[at[k]], x)
 	}
 	return groups
+}
+
+func keep[T any](all []T, is func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(x T) bool { return !is(x) })
 }
 
 func mapSlice[T, U any](all []T, f func(T) U) []U {

@@ -13,7 +13,6 @@ func (s *stepBuilder) addDiscardBackups() {
 	if s.input.PlanID != "" {
 		planIDFlag = []string{"--plan-id", s.input.PlanID}
 	}
-	// Run becomes "tikv-repair discard --plan-id ID DIR1 DIR2": %D expands to the data directories.
 	step := Step{Kind: KindAfter, Discards: true,
 		What: "When you have checked your data, delete the undo files",
 		Why:  "they pin the old SSTs, so TiKV cannot free their space. TiKV and PD may run",
