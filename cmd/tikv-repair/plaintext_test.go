@@ -102,7 +102,7 @@ type secretCluster struct {
 	t    *testing.T
 	mem  *vfs.MemFS
 	disk *tappedDisk
-	// secrets are the first bytes of all values.
+	// secrets are the first and the last bytes of all values.
 	secrets map[[secretBytes]byte]bool
 }
 
@@ -120,6 +120,7 @@ func newSecretCluster(t *testing.T, fixture string, isEncrypted bool,
 	for _, commit := range fixtures.History(t, fixture) {
 		if len(commit.Value) >= secretBytes {
 			c.secrets[[secretBytes]byte(commit.Value)] = true
+			c.secrets[[secretBytes]byte(commit.Value[len(commit.Value)-secretBytes:])] = true
 		}
 	}
 	if isEncrypted {

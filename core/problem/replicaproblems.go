@@ -61,7 +61,7 @@ type RowCopy struct {
 	Stores []uint64 `json:"store_ids"`
 	Type   string   `json:"type,omitempty"` // of the version, "lock" or "value"; "": nothing
 	TS     mvcc.TS  `json:"ts,omitempty"`
-	Value  string   `json:"value,omitempty"` // its beginning
+	Value  string   `json:"value,omitempty"` // the part that differs
 	// ExpireUnix is when a raw pair expires, in seconds since 1970; 0: never.
 	ExpireUnix uint64 `json:"expire_unix_seconds,omitempty"`
 }

@@ -39,18 +39,16 @@ func differenceOf(g *Region, dirs []string) plan.Difference {
 	for _, r := range g.Rows {
 		row := problem.DifferentRow{Key: r.Key, Name: r.Name()}
 		for _, c := range r.Copies {
-			row.Copies = append(row.Copies, rowCopy(c))
+			row.Copies = append(row.Copies, rowCopy(c, r.Copies))
 		}
 		d.Rows = append(d.Rows, row)
 	}
 	return d
 }
 
-// valueShown is how many characters of a value a problem has. compare shows more.
-const valueShown = 40
-
-// rowCopy shortens the record that some replicas have of a row, for the text of a problem.
-func rowCopy(c Copy) problem.RowCopy {
+// rowCopy shortens the record that some replicas have of a row, for the text of a problem. all are
+// the records of all replicas.
+func rowCopy(c Copy, all []Copy) problem.RowCopy {
 	out := problem.RowCopy{Stores: c.StoreIDs}
 	switch {
 	case len(c.Lock) > 0:
@@ -60,10 +58,31 @@ func rowCopy(c Copy) problem.RowCopy {
 	case c.Value != nil:
 		out.Type, out.ExpireUnix = "value", c.Value.ExpireUnix
 	}
-	value := []rune(cmp.Or(c.Columns, c.Hex()))
-	out.Value = string(value)
-	if len(value) > valueShown {
-		out.Value = string(value[:valueShown]) + "…"
-	}
+	out.Value = shortenValue(c, all)
 	return out
+}
+
+// A problem has valueShown characters of a value, and compare shows more. They include the first
+// difference from the most similar other value, and up to contextShown characters after it.
+const valueShown, contextShown = 40, 20
+
+func shortenValue(c Copy, all []Copy) string {
+	value, begin := []rune(cmp.Or(c.Columns, c.Hex())), 0
+	for _, other := range all {
+		same, text := 0, []rune(cmp.Or(other.Columns, other.Hex()))
+		for same < min(len(value), len(text)) && value[same] == text[same] {
+			same++
+		}
+		if same >= valueShown && !slices.Equal(value, text) {
+			begin = max(begin, same+contextShown-valueShown) &^ 1 // hex has two digits a byte
+		}
+	}
+	shown := string(value[begin:min(begin+valueShown, len(value))])
+	if begin > 0 {
+		shown = "…" + shown
+	}
+	if begin+valueShown < len(value) {
+		shown += "…"
+	}
+	return shown
 }
