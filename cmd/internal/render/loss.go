@@ -129,6 +129,8 @@ func describeMissing(t plan.TableLoss) string {
 		rows, written = "writes", ""
 	}
 	switch {
+	case t.Since != 0 && isMoment(t.Since, t.Until):
+		rows += written + " at " + t.Until.RFC3339()
 	case t.Since != 0 && t.Until != 0:
 		rows += written + " in the " + humanize.Between(t.Since, t.Until) + " after " +
 			t.Since.RFC3339()

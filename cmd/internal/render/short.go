@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // This file puts the loss summary of a repair into words. All screens print the same short
@@ -138,8 +139,7 @@ func ShortLoss(s *loss.Summary) (lines []LabeledLine) {
 // describeLoss returns a line for the tables that lose rows of any age, and one for the others.
 func describeLoss(tables []loss.Table) (lines []string) {
 	for _, anyAge := range []bool{true, false} {
-		group := slices.DeleteFunc(slices.Clone(tables),
-			func(t loss.Table) bool { return t.AnyAge != anyAge })
+		group := keep(tables, func(t loss.Table) bool { return t.AnyAge == anyAge })
 		if len(group) > 0 {
 			lines = append(lines, describeGroup(group, anyAge))
 		}
@@ -253,22 +253,37 @@ func describePeriod(p *loss.Period) string {
 	if p.Since == 0 {
 		return "commits that reached only the lost stores may be missing. Their time is unknown"
 	}
-	words := "commits may be missing from " + p.SinceTime + " on"
-	switch length := humanize.Between(p.Since, p.Until); {
-	case p.Until > p.Since && p.Latest != 0:
-		words += ", for " + length + " to " + humanize.Between(p.Since, p.Latest)
+	if isMoment(p.Since, p.Until) && !p.OnLostStores {
+		return "commits at " + p.UntilTime + " may be missing"
+	}
+	const worthASentence = 5000 // ms
+	begin := p.LikelyBegin()
+	if begin.Physical()-p.Since.Physical() < worthASentence {
+		begin = p.Since
+	}
+	words := "commits may be missing from " + begin.RFC3339() + " on"
+	hasLength := p.Until.Physical() > begin.Physical()
+	switch length := humanize.Between(begin, p.Until); {
+	case hasLength && p.Latest != 0:
+		words += ", for " + length + " to " + humanize.Between(begin, p.Latest)
 	case p.Latest != 0:
-		words += ", for at most " + humanize.Between(p.Since, p.Latest)
-	case p.Until > p.Since && p.OnLostStores:
+		words += ", for at most " + humanize.Between(begin, p.Latest)
+	case hasLength && p.OnLostStores:
 		words += ", for " + length + " or longer"
-	case p.Until > p.Since:
+	case hasLength:
 		words += ", for at most " + length
 	}
 	if p.OnLostStores {
 		words += ". Those that reached only the lost stores are not counted"
 	}
+	if begin != p.Since {
+		words += ". In quiet regions, it may begin " + humanize.Between(p.Since, begin) + " earlier"
+	}
 	return words
 }
+
+// isMoment tells whether all commits in (since, until] have the same time on a screen.
+func isMoment(since, until mvcc.TS) bool { return (since + 1).Physical() == until.Physical() }
 
 // describeFeeds names all feeds that may have lost commits; "" if there are none.
 func describeFeeds(feeds []loss.ReplicationTask) string {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 var (
@@ -50,6 +51,27 @@ func TestListsHaveTheRightTotal(t *testing.T) {
 			strings.HasPrefix(tableName.FindString(list), "user.")
 		if total != len(tables) || !usersAreFirst {
 			t.Errorf("%v: %q", counts, list)
+		}
+	}
+}
+
+func TestPeriodHasTheLengthOfTheLoss(t *testing.T) {
+	const ms = mvcc.TS(1 << 18)
+	const second, commit = 1000 * ms, 120_000 * ms // two minutes after the epoch
+	for want, p := range map[string]*loss.Period{
+		"commits at 1970-01-01T00:02:00.000Z may be missing": loss.NewPeriod(commit-1, commit,
+			false),
+		"commits may be missing from 1970-01-01T00:02:00.000Z on, for at most 2s. " +
+			"In quiet regions, it may begin 1m0s earlier": loss.NewPeriod(commit-60*second,
+			commit+2*second, false).BeginLikelyAt(commit),
+		"commits may be missing from 1970-01-01T00:01:59.000Z on, for at most 3s": loss.NewPeriod(
+			commit-second, commit+2*second, false).BeginLikelyAt(commit),
+		"commits may be missing from 1970-01-01T00:02:00.000Z on, for at most 30s. Those that " +
+			"reached only the lost stores are not counted": loss.NewPeriod(commit, commit+1, true).
+			EndBy(commit + 30*second),
+	} {
+		if got := describePeriod(p); got != want {
+			t.Errorf("%s, want %s", got, want)
 		}
 	}
 }

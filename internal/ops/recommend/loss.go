@@ -53,7 +53,7 @@ func (r *recovery) summarizeLoss() *loss.Summary {
 	if price := r.Price; price != nil && p.Price == nil {
 		s.Deleted = summarize.Rewind(price.T, price.Price, price.Newest)
 		if m := s.Missing; m != nil && m.OnLostStores {
-			s.Missing = loss.NewPeriod(min(m.Since, price.T), m.Until, true).EndBy(m.Latest)
+			s.Missing = m.WithRewind(price.T)
 		}
 	}
 	// Only a dry run that has come to its end shows that nothing is lost.

@@ -61,7 +61,8 @@ func mergePeriods(a, b *Period) *Period {
 	if !onLostStores && min(a.Until, b.Until) == 0 { // one end is unknown
 		until = 0
 	}
-	return NewPeriod(min(a.Since, b.Since), until, onLostStores).EndBy(max(a.Latest, b.Latest))
+	return NewPeriod(min(a.Since, b.Since), until, onLostStores).EndBy(max(a.Latest, b.Latest)).
+		BeginLikelyAt(min(a.LikelyBegin(), b.LikelyBegin()))
 }
 
 // Accept returns s with more accepted problems.

@@ -121,6 +121,10 @@ type Period struct {
 	// Since is before the first of these commits; 0: unknown.
 	Since     mvcc.TS `json:"since_ts,omitempty"`
 	SinceTime string  `json:"since_time,omitempty"`
+	// Likely is the later beginning that holds if no replica lags without a sign; 0: there is none.
+	// Only regions that had been quiet can miss commits from between Since and Likely.
+	Likely     mvcc.TS `json:"likely_since_ts,omitempty"`
+	LikelyTime string  `json:"likely_since_time,omitempty"`
 	// Until is the end of the period; 0: unknown.
 	Until     mvcc.TS `json:"until_ts,omitempty"`
 	UntilTime string  `json:"until_time,omitempty"`
@@ -145,6 +149,23 @@ func (p *Period) EndBy(latest mvcc.TS) *Period {
 		p.Latest, p.LatestTime = latest, latest.RFC3339()
 	}
 	return p
+}
+
+// BeginLikelyAt sets Likely, and returns p. It ignores a time outside of the period.
+func (p *Period) BeginLikelyAt(ts mvcc.TS) *Period {
+	if p.Since != 0 && p.Since < ts && (p.Until == 0 || ts < p.Until) {
+		p.Likely, p.LikelyTime = ts, ts.RFC3339()
+	}
+	return p
+}
+
+// LikelyBegin returns Likely, or else Since.
+func (p *Period) LikelyBegin() mvcc.TS { return max(p.Since, p.Likely) }
+
+// WithRewind returns the period of lost stores after a rewind to t. The rewind deletes the other
+// commits after t, so all of them are missing.
+func (p *Period) WithRewind(t mvcc.TS) *Period {
+	return NewPeriod(min(p.Since, t), p.Until, true).EndBy(p.Latest).BeginLikelyAt(min(p.Likely, t))
 }
 
 // IsEmpty tells whether the repair is known to lose nothing. It may still have accepted problems.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -130,7 +131,7 @@ func findPeriod(p *plan.Plan) *loss.Period {
 		if since == 0 {
 			return nil
 		}
-		return loss.NewPeriod(since, until, false)
+		return loss.NewPeriod(since, until, false).BeginLikelyAt(findLikelyBegin(p))
 	}
 	// Lost stores may have had later commits, of which no survivor knows.
 	if c.Outage.WorkedUntilTime == "" { // the data has no timestamps, as with RawKV
@@ -138,14 +139,32 @@ func findPeriod(p *plan.Plan) *loss.Period {
 	}
 	worked := findLastSignOfWork(p, c.Outage)
 	since = cmp.Or(since, min(cmp.Or(c.TS, c.Newest), worked))
-	if p.ToTS != 0 { // the rewind deletes the other commits after T, so all of them are missing
-		since = min(since, p.ToTS)
+	period := loss.NewPeriod(since, max(since, until, worked), true).
+		BeginLikelyAt(findLikelyBegin(p))
+	if p.ToTS != 0 {
+		period = period.WithRewind(p.ToTS)
 	}
-	period := loss.NewPeriod(since, max(since, until, worked), true)
 	if made, err := time.Parse(time.RFC3339, p.Made); err == nil { // it has only seconds
 		period.EndBy(mvcc.FromTime(made.Add(time.Second), false))
 	}
 	return period
+}
+
+// findLikelyBegin returns the time of the first sign of a lag; 0 if it is unknown. The doubt about
+// a quiet region begins up to a minute before that, although nothing shows that it misses a write.
+func findLikelyBegin(p *plan.Plan) mvcc.TS {
+	c, l := p.Verdict(), p.Loss()
+	if c == nil || l == nil || c.Silent.Regions > 0 { // these signs are older than c.TS
+		return 0
+	}
+	begin := c.TS
+	for _, t := range l.Tables {
+		isKnown := t.Fate == plan.FateLost || t.Cause == replicastate.LossEntries
+		if isKnown && t.Since != 0 {
+			begin = min(begin, t.Since)
+		}
+	}
+	return begin
 }
 
 // findPeriodOfTables returns the bounds of the missing writes. since is 0 if there are none, and

@@ -68,6 +68,7 @@ func TestPeriod(t *testing.T) {
 		found  []lossranges.Finding
 		outage *report.Outage
 		toTS   mvcc.TS
+		sign   mvcc.TS // the consistent time
 		pd     *pdstate.ClusterState
 		want   *loss.Period
 	}{
@@ -90,10 +91,18 @@ func TestPeriod(t *testing.T) {
 		"and a checkpoint": {outage: lostStores(10), found: []lossranges.Finding{lags(10, at(5),
 			0)},
 			pd: feed, want: loss.NewPeriod(at(5), at(30), true)},
+		"a quiet region": {outage: lostStores(100), toTS: at(70), sign: at(70),
+			found: []lossranges.Finding{lags(10, at(10), 0)},
+			want:  loss.NewPeriod(at(10), at(140), true).BeginLikelyAt(at(70))},
+		"and a known loss": {outage: lostStores(100), sign: at(70),
+			found: []lossranges.Finding{lags(10, at(10), 0), {Span: keyrange.TableSpan(12),
+				MissingWrites: plan.MissingWrites{Fate: plan.FateLost, Since: at(30)}}},
+			want: loss.NewPeriod(at(10), at(140), true).BeginLikelyAt(at(30))},
 		"RawKV": {outage: &report.Outage{WorkedUntil: 1}, want: loss.NewPeriod(0, 0, true)},
 	} {
 		p := planOf(c.found...)
 		p.Consistency.Outage, p.ToTS, p.PD = c.outage, c.toTS, c.pd
+		p.Consistency.TS = c.sign
 		got := Plan(p).Missing
 		if (got == nil) != (c.want == nil) || got != nil && *got != *c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
