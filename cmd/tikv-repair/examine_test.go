@@ -245,15 +245,32 @@ func TestRewindOfSomeStores(t *testing.T) {
 	}
 }
 
+func TestCheckDoesNotCallUnfitReplicasEqual(t *testing.T) {
+	t.Parallel()
+	out := says(t, fixtures.Mem(t, "v857-restored3", fixtures.WithPD()), 1, "check /pd"+threeStores,
+		"stores-unfit", "26 regions disagree on their raft log")
+	if strings.Contains(out, "the same data") {
+		t.Error(out)
+	}
+}
+
+func TestDeletedRowsExplainsItsDoubts(t *testing.T) {
+	t.Parallel()
+	mem := fixtures.Mem(t, "v857-restored3", fixtures.WithPD())
+	says(t, mem, 0, "recover --yes --to-ts consistent --deleted-rows /a --pd /pd"+threeStores)
+	says(t, mem, 0, "deleted-rows -o /b /pd"+threeStores,
+		"may have lost commits that the file does not have (other-loss)")
+}
+
 // A command that does not read all rows says so.
 func TestUnreadRowsAreNamed(t *testing.T) {
 	t.Parallel()
 	const recover = "recover --yes --pd /pd --failed-stores 1,5,9 /store0 /store1"
 	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
-	says(t, fixtures.Clone(t, mem), 0, recover+" --quick", "were not compared.\n",
-		"status /store0 /store1", "Done in")
+	says(t, fixtures.Clone(t, mem), 0, recover+" --quick", "Old data was not read",
+		"status lists", "Done in")
 	out := says(t, mem, 0, recover, "hold the same data")
-	if strings.Contains(out, "not compared") {
+	if strings.Contains(out, "not read") {
 		t.Error(out)
 	}
 }

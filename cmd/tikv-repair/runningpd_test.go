@@ -138,6 +138,15 @@ func TestCompareAsksTheRunningPD(t *testing.T) {
 	p.want(0, "compare", "0 different")
 }
 
+func TestSpaceKnowsThatGCHasNeverRun(t *testing.T) {
+	pd := newGCPD(t)
+	pd.safePoint.Store(0)
+	out, _ := newServingProd(t, pd).want(0, "inspect --space", "GC has never run")
+	if strings.Contains(out, "safe point is unknown") {
+		t.Error(out)
+	}
+}
+
 func TestInspectReadsARunningCluster(t *testing.T) {
 	pd := newGCPD(t)
 	p := newServingProd(t, pd)

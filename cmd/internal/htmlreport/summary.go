@@ -143,7 +143,7 @@ func extentTile(name, mood string, losses []loss.Table) tile {
 var lossNames = map[render.Label]string{render.Unchecked: "Not checked yet",
 	render.Certain: "Lost", render.Possible: "May be lost",
 	render.Unlikely: "Probably complete", render.Deleted: "Deleted",
-	render.Period: "Period", render.Accepted: "Accepted"}
+	render.Period: "Period", render.Copies: "Copies", render.Accepted: "Accepted"}
 
 // facts returns the sentences that explain the tiles. check has no plan, and only the loss summary.
 func (p *Page) facts(loss *loss.Summary) (out []fact) {

@@ -3,7 +3,6 @@ package readcmd
 import (
 	"context"
 	"errors"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
+	"github.com/tikv-repair/tikv-repair/internal/ops/reenter"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 )
@@ -77,7 +77,7 @@ func savedRowsDoc(r *saverows.Result) *term.Doc {
 	d.Line("The deleted rows are saved in %s", r.File)
 	d.Line("The file has %s, and is not encrypted.", humanize.Plural(r.Lines, "line", "lines"))
 	if len(r.Doubts) > 0 {
-		d.Line("Its doubts: %s.", strings.Join(r.Doubts, ", "))
+		d.Item(term.Note, "%s", reenter.DescribeDoubts(r.Doubts))
 	}
 	for _, id := range r.OtherRewinds {
 		d.Line("The rows of %s are not saved yet. Run this command again, for another file.", id)

@@ -27,7 +27,8 @@ func (a *App) printSpace(dirs []string) error {
 		return err
 	}
 	pdReport := found.Evidence
-	if pdReport != nil && pdReport.SafePointKnown {
+	isKnown := pdReport != nil && pdReport.SafePointKnown
+	if isKnown {
 		safePoint = pdReport.SafePoint.TS
 	}
 	reports, err := datadir.AskSpace.All(a.Root.Context(), a.AtAll(a.TryReach(stores)), safePoint,
@@ -59,7 +60,7 @@ func (a *App) printSpace(dirs []string) error {
 				humanize.Bytes(uint64(backup.Bytes)),
 				neededBy, backup.Advice)
 		}
-		addEstimates(&d, r, pdReport != nil)
+		addEstimates(&d, r, pdReport != nil, isKnown)
 		// A stalled GC is worth a word only if a store has versions that GC could delete.
 		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
 			showStalledGC, r.GC = true, &stalled[0]
@@ -80,8 +81,8 @@ func (a *App) printSpace(dirs []string) error {
 }
 
 // addEstimates says how much of a store's data TiKV frees by itself. hasPD tells that PD was
-// read.
-func addEstimates(d *term.Doc, r *diskusage.Report, hasPD bool) {
+// read, and knowsSafePoint that it has the GC safe point, which is 0 if GC has never run.
+func addEstimates(d *term.Doc, r *diskusage.Report, hasPD, knowsSafePoint bool) {
 	c := r.Compaction
 	if c == nil {
 		return
@@ -102,6 +103,7 @@ func addEstimates(d *term.Doc, r *diskusage.Report, hasPD bool) {
 	case c.SafePoint != 0:
 		d.Line("Estimate: old versions after the GC safe point, %s, take about %s.",
 			c.SafePoint.RFC3339(), humanize.Bytes(uint64(c.Kept)))
+	case knowsSafePoint: // the problem gc-stalled comes with that estimate
 	case r.Running:
 		d.Line("Estimate: old versions take about %s. The GC safe point is unknown.",
 			humanize.Bytes(uint64(c.Kept)))

@@ -61,7 +61,12 @@ func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage
 	d.Gap()
 	ifRoom(d, roomForSkipped).List(len(v.NotChecked), skippedShown,
 		func(d *term.Doc, i int) { d.Line("Not checked: %s", v.NotChecked[i]) })
-	addReadCounts(ifRoom(d, term.Roomy), c, coverage)
+	addReadCounts(ifRoom(d, term.Roomy), c)
+	// Beside stores-unfit, equal rows would read like its denial.
+	isUnfit := func(p problem.Problem) bool { return p.Name() == new(problem.StoresUnfit).Name() }
+	if n := coverage.Compared; n > 0 && !slices.ContainsFunc(v.Between.Problems, isUnfit) {
+		ifRoom(d, term.Roomy).Line("The replicas of %s hold the same data.", regionCount(n))
+	}
 	d.Gap()
 	if v.Loss.Summary != nil {
 		heading := LossHeading + " of the recommended repair"
@@ -84,8 +89,6 @@ func CheckDoc(c recommend.Facts, v *recommend.Verdict, coverage compare.Coverage
 	addCheckTitle(ifRoom(screen, roomForTitle), c, dirs)
 	screen.Gap()
 	lines := min(problemLines, term.Lines-lineCount(d)-reservedLines)
-	// If the output is still too long, the renderer calls this function again with less room, from
-	// term.Roomy down to 0.
 	screen.Fit(func(d *term.Doc, room int) {
 		addCheckProblems(d, v, lines*room/term.Roomy, isShort && room < term.Roomy)
 	})
@@ -262,7 +265,7 @@ func addDirTable(d *term.Doc, dirs []recommend.Dir, all bool) {
 }
 
 // addReadCounts says how much was read, of all stores together.
-func addReadCounts(d *term.Doc, c recommend.Facts, coverage compare.Coverage) {
+func addReadCounts(d *term.Doc, c recommend.Facts) {
 	var n check.CheckCounts
 	var verified check.Verified
 	var dropped []string
@@ -311,9 +314,6 @@ func addReadCounts(d *term.Doc, c recommend.Facts, coverage compare.Coverage) {
 	}
 	if len(parts) > 0 {
 		d.Verbose().Line("Read %s.", strings.Join(parts, ", "))
-	}
-	if n := coverage.Compared; n > 0 {
-		d.Line("The replicas of %s hold the same data.", humanize.Plural(n, "region", "regions"))
 	}
 	if v := verified; v.Bytes > 0 {
 		d.Verbose().Line("SSTs and blob files: %s in %.2f s, %.0f MB/s.",

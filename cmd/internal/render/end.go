@@ -22,8 +22,7 @@ import (
 )
 
 // This file has the closing lines of the commands that write: the verdict, the way back, and the
-// next steps. In their formats, backticks enclose a command of this tool. There, %D stands for data
-// directories, and %F for a file.
+// next steps.
 
 // addDone adds the verdict of a repair.
 func addDone(d *term.Doc, verified bool, seconds float64, what string) {
@@ -116,7 +115,6 @@ func (r CommandInfo) ClusterEnd(res *repair.ClusterResult, next func() *term.Doc
 	p := res.Plan
 	// DoneBefore means that an earlier run has done the repair. This run has then shown no preview.
 	d := r.beginUnwrittenEnd(p, !res.DoneBefore)
-	// First the endings of a run that has changed no store.
 	switch unchanged := res.State == commit.StateUnchanged; {
 	case res.State == commit.StateDryRun:
 		return addDryRunVerdict(d)
@@ -138,14 +136,10 @@ func (r CommandInfo) ClusterEnd(res *repair.ClusterResult, next func() *term.Doc
 	case unchanged:
 		return addNothingToDo(d, "all regions are healthy")
 	}
-	// The repair is done.
 	d = &term.Doc{Short: true}
 	what := storeCount(len(res.Stores)) + " changed as planned"
 	if p.ToTS != 0 {
 		what = fmt.Sprintf("all stores match the plan at %s (%s)", p.ToTS, p.ToTime)
-	}
-	if n := res.Coverage.Unread; n > 0 {
-		what += "; the replicas of " + regionCount(n) + " were not compared"
 	}
 	addDone(d, isVerified(p), res.Seconds, what)
 	addCoverage(d, res)
@@ -194,14 +188,15 @@ func addCoverage(d *term.Doc, res *repair.ClusterResult) {
 			"all its rows.",
 			regionCount(c.InPart))
 	}
-	if isQuick(res.Plan) {
-		d.Line("Old data was not read. When TiKV serves, run the checks that this lists: "+
-			"`status %D`", res.Dirs)
-	} else if c.Unread > 0 {
-		d.Line("The stores agree on all region ranges and peers. "+
-			"To also compare the rows: `check %D`", res.Dirs)
-	} else {
-		addUnreadSSTs(d, res)
+	// resume is the next command, so these lines suggest no other.
+	switch {
+	case isQuick(res.Plan):
+		d.Line("Old data was not read. status lists the checks to run when TiKV serves.")
+	case c.Unread > 0:
+		d.Line("Old data was not read. check reads it, and compares the replicas of %s.",
+			regionCount(c.Unread))
+	case res.Unread:
+		d.Line("Old data was not read, and may be damaged. check reads it.")
 	}
 }
 

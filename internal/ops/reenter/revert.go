@@ -148,7 +148,7 @@ func (r *reverter) revert(ctx context.Context) (err error) {
 
 var doubtTexts = map[deletedrows.Doubt]string{
 	deletedrows.OtherLoss:      "the repair may have lost commits that the file does not have",
-	deletedrows.OtherStores:    "the file has the rows of only one store",
+	deletedrows.OtherStores:    "the file may be missing the rows of other stores",
 	deletedrows.Unlisted:       "a store had versions that could not be saved",
 	deletedrows.MaybeCollected: "GC may have deleted the rows of T",
 	deletedrows.ReplicasDiffer: "the replicas had different rows",
