@@ -45,8 +45,9 @@ func (a *app) notesOf(dirs []*undo.DirStatus) closing.Notes {
 	return notes
 }
 
-// noteClosing saves the steps that resume leaves, for status.
-func (a *app) noteClosing(o resume.Options, res *resume.Result) {
+// noteClosing saves the steps that resume leaves, for status. It returns the command that lists
+// them; nil if there is none.
+func (a *app) noteClosing(o resume.Options, res *resume.Result) hint.Message {
 	subject, _, nodes := a.closingSubject(o.Cluster, slices.Concat(o.Dirs, o.Results))
 	steps := slices.Clone(res.Left)
 	restore := slices.Clone(res.Changed.Restore)
@@ -62,9 +63,13 @@ func (a *app) noteClosing(o resume.Options, res *resume.Result) {
 	note := closing.Note{ClusterID: res.ClusterID, Subject: subject, Steps: steps,
 		URL: res.URL, CACert: o.CACert, Cert: o.Cert, Key: o.Key}
 	dirs := a.Survey(a.Root.Context(), a.TryReach(slices.Concat(o.Dirs, o.ResultDirs)), undo.Brief)
-	if err := a.notesOf(dirs).Save(note, nodes); err != nil {
+	notes := a.notesOf(dirs)
+	if err := notes.Save(note, nodes); err != nil {
 		a.Warn("%v. Keep the steps below: status will not know them", err)
+	} else if len(o.Dirs) > 0 && notes.KeepsAll(subject.RepairID) {
+		return hint.Say("`status %D`", listStores(dirs))
 	}
+	return nil
 }
 
 // findOpenSteps returns the closing steps that the cluster of the directories args still needs.

@@ -27,7 +27,7 @@ func TestClosingStepsOfTiup(t *testing.T) {
 			pd.answers[members] = []exchange{{Status: 503}}
 		}
 	}
-	out, _ := p.want(0, "resume --without h2")
+	out, _ := p.want(0, "resume --without h2 --verbose")
 	const guarded = "$ tikv-repair status --tiup prod && tiup cluster "
 	inOrder(t, out, "Left for you: 1. If these nodes are permanently lost",
 		guarded+"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000,h3:3000 ",

@@ -29,11 +29,11 @@ func servingAfterQuick(t *testing.T, damage func(prod)) prod {
 	pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:] // PD runs
 	p := newLostSite(t, pd.URL)
 	damage(p)
-	p.want(0, recoverSite, "Old data was not read", "status --tiup prod")
+	p.want(0, recoverSite, "Old data was not read", "status lists")
 	p.want(0, "status", "Still open, when TiKV serves", "Old data is still unread")
 	p.want(0, "clean h1")
 	pd.tikvStopped()
-	p.want(0, "resume", "check --tiup prod --checksums", "tikv-repair compare")
+	p.want(0, "resume", "--quick has skipped", "Compare the replicas", "tikv-repair status")
 	for _, dir := range strings.Fields(twoStores) {
 		if err := many.Start(memfs.New(p.far), dir); err != nil {
 			t.Fatal(err)

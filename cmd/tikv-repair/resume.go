@@ -3,13 +3,13 @@ package main
 import (
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/compat"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
@@ -131,7 +131,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), agent.PlanFile{Plan: p.Header()})
 	}
 	o.Gate, o.SaveRows = a.newGate(*listFlag(cmd, "force")), a.saveRowsInService
-	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumeDoc(steps)) }
+	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumePreview(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
 	}
@@ -141,8 +141,9 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 	} else {
 		res, err = resume.Run(cmd.Context(), a.FS, o)
 	}
+	var status hint.Message
 	if err == nil && res.State == resume.StateDone {
-		a.noteClosing(o, res)
+		status = a.noteClosing(o, res)
 		if deployment != nil {
 			names := deployment.NameExcluded()
 			*listFlag(cmd, "without"), cmd.Flag("without").Changed = names, names != nil
@@ -154,59 +155,8 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 			a.noteSteps(res.Left)
 		}
 	}
-	return printOutcome(a, res, err, resumeDoc)
-}
-
-func resumeDoc(r *resume.Result) *term.Doc {
-	d := new(term.Doc)
-	if r.LossSummary != nil {
-		render.AddLoss(d, render.LossHeading, r.LossSummary)
-		d.Gap()
-	}
-	switch {
-	case r.State == resume.StateDryRun:
-		d.Verdict(term.Unmarked,
-			"Dry run, nothing was sent. To apply, repeat without --dry-run.")
-		return d
-	case r.NoSQL:
-		d.Result(term.Warning, "Done with PD and TiKV, but SQL is NOT available: "+
-			"no TiDB is running.")
-	case r.LossSummary.ForbidsTiDB():
-		d.Result(term.Warning, "Done with PD and TiKV. TiDB must never start on this cluster.")
-	case r.State == resume.StateBefore:
-		d.Result(term.OK, "Nothing to do: resume has already finished (%s).", r.File)
-	case r.State == stateReleased:
-		d.Result(term.OK, "Done: the servers can start again.")
-	default:
-		d.Result(term.OK, "Done: all regions have a leader.")
-	}
-	for _, s := range r.Steps {
-		if s.Rewind != nil && !s.SavesRows {
-			d.Line("The deleted rows are saved in %s", s.Rewind.File)
-			d.Gap()
-		}
-	}
-	if len(r.Left) > 0 {
-		d.Title("Left for you:")
-		d.Append(render.RestartDoc(r.Left))
-	}
-	isLeft := func(command string) bool {
-		return slices.ContainsFunc(r.Left,
-			func(s restart.Step) bool { return slices.Contains(s.Commands, command) })
-	}
-	settings := strings.Join(r.Changed.Settings, ", ")
-	if rest := slices.DeleteFunc(slices.Clone(r.Changed.Restore), isLeft); len(rest) > 0 {
-		d.Section("These PD settings differ from before the repair: %s. To restore them later:",
-			settings).Verbatim(strings.Join(rest, "\n"))
-	} else if settings != "" {
-		d.Gap()
-		d.Line("These PD settings differ from before the repair: %s. The steps above restore them.",
-			settings)
-	} else if r.State == resume.StateDone {
-		d.Gap()
-		d.Line("PD's original settings are restored.")
-	}
-	return d
+	return printOutcome(a, res, err,
+		func(r *resume.Result) *term.Doc { return render.ResumeEnd(r, status) })
 }
 
 // saveRowsInService implements resume.Options.SaveRows. It connects anew, because the links may
@@ -222,6 +172,7 @@ func (a *app) saveRowsInService(ctx context.Context, dirs []string,
 	if err != nil {
 		return nil, err
 	}
+	defer a.Track(nil)
 	return a.SaveRows(ctx, dirs, o)
 }
 
@@ -236,6 +187,7 @@ func (a *app) newGate(forced []string) *resume.Gate {
 				}
 			}
 			hasChecked = true
+			defer a.Track(nil) // the work on the stores says nothing about the waits that follow
 			return a.ClearStart(ctx, s, slices.Concat(forced, s.Accepted))
 		}}
 }

@@ -176,7 +176,7 @@ func TestTiupLeavesTiDBStoppedWhileACounterIsBehind(t *testing.T) {
 	p, _ := withClients(t)
 	counters := restart.Counters{Behind: []restart.Counter{{SQL: "ALTER TABLE t"}}}
 	p.stateFrom(promise.Files(t, "resume-before-tikv.json")[0], counters.Steps()[0])
-	out, _ := p.want(0, "resume --state /state", "you start TiDB yourself")
+	out, _ := p.want(0, "resume --state /state", "You start TiDB yourself")
 	inOrder(t, out, "Left for you", "tiup cluster start prod -y -N h1:4000,h1:8250",
 		"ALTER TABLE t")
 	inOrder(t, p.ran(), "stop"+allClients, tikvStarts)

@@ -109,9 +109,6 @@ func cannotReadStore(err error) bool {
 // On Kubernetes, the servers that a repair has stopped are held until resume. This file ends such a
 // hold if resume has no other work.
 
-// stateReleased is the state of a resume that has only let held servers go.
-const stateReleased = "released"
-
 // holdEnding is what one run of resume does with the held servers.
 type holdEnding struct {
 	title  string // printed above the change
@@ -151,7 +148,8 @@ func (a *app) endHold(ctx context.Context, o resume.Options, yes bool) (*resume.
 func (a *app) prepareHoldEnding() holdEnding {
 	cluster, state := a.deployed, a.deployed.State()
 	releaseAll := cluster.Finish(nil) // Kubernetes needs no list of nodes
-	result := &resume.Result{State: stateReleased, Steps: []restart.Step{}, Left: []restart.Step{}}
+	result := &resume.Result{State: resume.StateReleased, Steps: []restart.Step{},
+		Left: []restart.Step{}}
 	earlier := resume.ResultOf(state.Resume)
 	if earlier != nil {
 		result.LossSummary = earlier.LossSummary

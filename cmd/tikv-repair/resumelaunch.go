@@ -161,13 +161,14 @@ func (l *launch) finalChange(steps []restart.Step) deploy.Change {
 
 // showPreview shows the steps of resume, and the changes of the deployment among them.
 func (l *launch) showPreview(steps []restart.Step) {
-	t, d := l.deployed, render.ResumeDoc(steps)
+	t, d := l.deployed, render.ResumePreview(steps)
 	defer l.ShowDoc(d)
 	startTiDB := t.Restart(l.tidb)
 	if restart.Has(steps, restart.KindCounters) && len(l.tidb) > 0 {
 		startTiDB = deploy.Change{}
 		byHand := t.StartByHand("", t.Start(l.tidb))
-		d.Line("you start TiDB yourself: %s", byHand.Commands[0])
+		d.Gap()
+		d.Line("You start TiDB yourself: %s", byHand.Commands[0])
 	}
 	const title = "resume makes these changes, in this order:"
 	switch {

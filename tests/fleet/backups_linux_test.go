@@ -49,7 +49,7 @@ func logBackupHasAnObject(s *site) {
 		s.Fatal("TiKV runs, and the operator would resume the log backup")
 	}
 	s.grantRole(kubesim.EntireRole)
-	resumed := s.Want(0, resume, "setting log-pause", "Remove the paused log backup")
+	resumed := s.Want(0, resume+" --verbose", "setting log-pause", "Remove the paused log backup")
 	s.hasResumed()
 	wantObjects("nightly:log-pause: other::false ")
 

@@ -222,7 +222,7 @@ func storesAreLost(s *site) {
 		s.Want(1, line, "living-store", "basic-tikv-2 (store 1) has its data", "tikv-repair undo")
 	}
 	s.staysDown()
-	resumed := s.Want(0, resume+" --yes --force=living-store", "context "+kubesim.User,
+	resumed := s.Want(0, resume+" --yes --verbose --force=living-store", "context "+kubesim.User,
 		"the claims stay", "delete pvc", "STILL HAS ITS DATA on basic-tikv-2 (store 1)",
 		"MAY DESTROY")
 	s.hasResumed()

@@ -27,8 +27,8 @@ func TestDrill(t *testing.T) {
 		t.Fatal("want three commands")
 	}
 
-	c.want(0, statusProd, "scale-in", "scale-out", "Replicas are missing")
-	for _, line := range resumed.after("Left for you").commands() {
+	open := c.want(0, c.offer(resumed, statusProd), "scale-in", "scale-out", "Replicas are missing")
+	for _, line := range without(open.after("Still open").commands(), checkProd) {
 		if strings.Contains(line, "cluster scale-out") {
 			c.rebuild(2, 3)
 			c.boot(2, 3)
@@ -82,8 +82,8 @@ func TestDrillEarlyReturn(t *testing.T) {
 		c.awaitThreeReplicas()
 	})
 	c.play("LossIsAccepted", func() {
-		resumed := c.want(0, returnAfterRecover()+" --force=living-store", "are missing their "+
-			"commits")
+		resumed := c.want(0, returnAfterRecover()+" --force=living-store --verbose",
+			"are missing their commits")
 		c.unitsAreOff(2, 3)
 		c.rescueRows(c.offer(resumed, "cluster scale-in"))
 	})
@@ -96,7 +96,7 @@ func TestDrillLateReturn(t *testing.T) {
 	c.loseSite()
 	repaired := c.want(0, c.askCheck())
 	deleted := c.writeOff(repaired)
-	resumed := c.want(0, c.offer(repaired, "tikv-repair resume"))
+	resumed := c.want(0, c.offer(repaired, "tikv-repair resume")+" --verbose")
 	scaleIn, scaleOut := c.offer(resumed, "cluster scale-in"), c.offer(resumed, "cluster scale-out")
 	c.serveOn(1)
 	c.cutAllPower()

@@ -33,7 +33,7 @@ func TestSurvivorWasBeingScaledIn(t *testing.T) {
 	c.scaleIn(0)
 	c.lose(2, 3, 4)
 	c.repair(append(c.advisedForWholeBooks(), "--quick"))
-	c.makeUpForQuick(c.resume())
+	c.makeUpForQuick(c.resumeForSteps())
 	c.whole()
 }
 

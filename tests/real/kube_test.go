@@ -209,7 +209,7 @@ func majorityIsLost(p *pods) {
 	resume += " --force=living-store"
 	p.person.Want(declined, resume+" --yes", "--yes does not delete a claim")
 	p.person.Answers = "yes\nyes\n"
-	resumed := p.person.Want(0, resume, "Delete these claims?")
+	resumed := p.person.Want(0, resume+" --verbose", "Delete these claims?")
 	if resumed.Says("has not joined PD") {
 		p.Error("the new members of PD have not joined one at a time")
 	}

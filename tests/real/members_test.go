@@ -68,7 +68,7 @@ func TestMembersAreIsolatedInTheirPlace(t *testing.T) {
 	if screen := s.run(0, "check", "--tiup", "prod"); strings.Contains(screen, "copy") {
 		t.Error("check doubts the location")
 	}
-	done, left, _ := strings.Cut(s.typeLine(*tool+" resume --isolate --tiup prod --yes"),
+	done, left, _ := strings.Cut(s.typeLine(*tool+" resume --isolate --tiup prod --yes --verbose"),
 		"Left for you")
 	if !strings.Contains(done, "Isolate PD") {
 		t.Fatal("resume has not isolated the cluster")
@@ -292,7 +292,7 @@ func (s *tiupSite) typeSteps(screen string) {
 // pasteResume returns the steps that resume leaves.
 func (s *tiupSite) pasteResume(screen string) string {
 	command := regexp.MustCompile(` resume --.*`).FindString(screen)
-	_, left, _ := strings.Cut(s.typeLine(*tool+command+" --yes"), "Left for you")
+	_, left, _ := strings.Cut(s.typeLine(*tool+command+" --yes --verbose"), "Left for you")
 	return left
 }
 

@@ -214,7 +214,7 @@ func (n *nodes) loseAllNodesBut(survivor string) kubesim.Screen {
 	began := time.Now()
 	checked := n.person.Want(8, "check"+kubeFlag)
 	repaired := n.person.Want(0, checked.Command("recover"))
-	resumed := n.person.Want(0, repaired.Command("resume"))
+	resumed := n.person.Want(0, repaired.Command("resume")+" --verbose")
 	n.login("tcp", sqlService)
 	n.Logf("SQL answers %.0f s after the first command", time.Since(began).Seconds())
 	n.booksHold(cut.Add(-10 * time.Second))

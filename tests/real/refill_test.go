@@ -22,7 +22,7 @@ func TestSurvivorKeepsItsReplicas(t *testing.T) {
 	c.lose(1, 2)
 	args, _ := c.accept(c.advised())
 	c.run(0, args...)
-	_, left, _ := strings.Cut(c.resume(), "Left for you")
+	left := c.resumeForSteps()
 	check(t, c.post("stores/limit", object{"rate": 600}))
 	// The pause of the setup must not hide a move.
 	check(t, c.post("schedulers/balance-region-scheduler", object{"delay": 0}))

@@ -273,7 +273,7 @@ func (s *tiupSite) restoreByHand() {
 
 // obeyResume starts each server when resume asks for it.
 func (s *tiupSite) obeyResume(command string) {
-	resume := s.spawn("resume", "bash", "-c", *tool+" "+command+" --yes")
+	resume := s.spawn("resume", "bash", "-c", *tool+" "+command+" --yes --verbose")
 	resume.mayEnd = true
 	defer func() { s.tell("$ tikv-repair %s\n%s", command, resume.output()) }()
 	s.await("resume asks for TiKV", func() bool {

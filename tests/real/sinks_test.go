@@ -173,7 +173,7 @@ func (c *replicatedBank) stopClients() {
 // serveAgain types resume, and starts TiKV and TiDB. It returns the steps that resume leaves.
 func (c *replicatedBank) serveAgain() string {
 	c.Helper()
-	_, left, _ := strings.Cut(c.resume(), "Left for you")
+	left := c.resumeForSteps()
 	c.reconnect()
 	return left
 }

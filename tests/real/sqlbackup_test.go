@@ -55,7 +55,7 @@ func TestSQLBackups(t *testing.T) {
 		}
 	}
 
-	_, left, _ := strings.Cut(c.resume(), "Left for you")
+	left := c.resumeForSteps()
 	c.reconnect()
 	c.exec("INSERT INTO crm.items VALUES (3, 10)")
 	// TiKV flushes a log every 15 seconds.

@@ -97,7 +97,7 @@ func TestSQLSchemaInPD(t *testing.T) {
 		args, _ := c.accept([]string{"recover", "--failed-stores", join(c.lostIDs()), "store0"})
 		c.run(0, args...)
 		c.replacePD()
-		c.reopen(printedSQL(c.resume()), defined.at)
+		c.reopen(printedSQL(c.resumeForSteps()), defined.at)
 		judge(c)
 	})
 }

@@ -57,7 +57,7 @@ func TestSQLReplicasComeBack(t *testing.T) {
 	args, _ := c.accept(c.advised())
 	c.run(0, args...)
 	c.skipsLeases = true
-	_, left, _ := strings.Cut(c.resume(), "Left for you")
+	left := c.resumeForSteps()
 	count("accounts=ww orders=ww meta=ww moved=ww staging=w x=ww y=ww")
 	const home = "policy home (bank.orders, range meta) has only 2 replicas, not 3"
 	if !strings.Contains(unwrap(left), home) || strings.Contains(left, "TiDB_DDL") ||

@@ -37,7 +37,7 @@ func TestDrillTLSIsSwitchedOn(t *testing.T) {
 
 	c.want(0, c.offer(c.want(1, checkProd, "PD does not answer"), "cluster stop"))
 	resume := c.offer(c.want(1, checkProd, "pd-moved"), "tikv-repair resume")
-	c.pasteAll(c.want(0, resume).after("Left for you").commands())
+	c.pasteAll(c.want(0, resume+" --verbose").after("Left for you").commands())
 	c.booksHold()
 	c.unitsRun(serverHosts...)
 	c.awaitThreeReplicas()

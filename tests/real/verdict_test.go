@@ -23,7 +23,7 @@ var startTiKV = regexp.MustCompile(`(?i)start TiKV now|now start TiKV`)
 
 // resume does the steps with which a repair ends. resume must end with 0, and PD must
 // have its old limits then.
-func (c *cluster) resume() (output string) {
+func (c *cluster) resume(flags ...string) (output string) {
 	c.Helper()
 	c.startPD()
 	if c.limits == nil {
@@ -31,6 +31,7 @@ func (c *cluster) resume() (output string) {
 	}
 	began := time.Now()
 	args := append([]string{"resume", "--yes", "--pd-url", "http://" + c.pdAddress}, c.dirs()...)
+	args = append(args, flags...)
 	p := c.spawn("resume", *tool, args...)
 	p.mayEnd = true
 	defer func() { c.tell("$ tikv-repair %s\n%s", strings.Join(args, " "), p.output()) }()
@@ -53,6 +54,13 @@ func (c *cluster) resume() (output string) {
 		c.Errorf("PD has the limits %v, and had %v", now, c.limits)
 	}
 	return p.output()
+}
+
+// resumeForSteps returns the steps that resume leaves, with their commands.
+func (c *cluster) resumeForSteps() string {
+	c.Helper()
+	_, left, _ := strings.Cut(c.resume("--verbose"), "Left for you")
+	return left
 }
 
 // restart starts a cluster in which no repair has changed a store.

@@ -1,5 +1,5 @@
 // Package screens has the lost sites on which the tests of tiup and of Kubernetes measure the
-// screens of check and recover, and the rule for these screens.
+// screens of check, recover and resume, and the rule for these screens.
 package screens
 
 import (
@@ -40,6 +40,7 @@ var LostSites = []LostSite{
 
 var (
 	endOfPreview = regexp.MustCompile(`until\s+TiKV\s+starts\.\n`)
+	command      = regexp.MustCompile(`(?m)(?:^ *|\$ |: )(?:tikv-repair (\S+)|(tiup|curl|kubectl) )`)
 	needsVerbose = regexp.MustCompile(`\n  unlikely |281474976710655`)
 )
 
@@ -73,4 +74,19 @@ func (s LostSite) Check(out string) error {
 		return fmt.Errorf("the result does not have resume, and then undo")
 	}
 	return nil
+}
+
+// ListCommands returns the commands of a screen: those of the tool by their names, and the others
+// by their programs.
+func ListCommands(text string) (names []string) {
+	for _, found := range command.FindAllStringSubmatch(text, -1) {
+		names = append(names, found[1]+found[2])
+	}
+	return names
+}
+
+// Result returns the part of the output of a repair that follows its preview.
+func Result(out string) string {
+	parts := endOfPreview.Split(out, 2)
+	return parts[len(parts)-1]
 }

@@ -1,7 +1,6 @@
 package render
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
@@ -13,9 +12,6 @@ import (
 
 // This file prints the next steps, and the numbered steps that bring a stopped cluster back to
 // service, such as starting PD and removing the lost stores. Package restart computes them.
-//
-// A term.Doc lowers its level of detail, the "room", from term.Roomy to 0 until it fits the
-// screen. A part made with IfRoom(n) appears only while the room is at least n.
 
 // AddAction prints an action: its conditions, its reason and its commands, and then the other ways.
 func AddAction(d *term.Doc, next recommend.NextAction) {
@@ -43,90 +39,57 @@ func SomeLines(d *term.Doc, limit int, lines []string) {
 	d.List(len(lines), limit, func(d *term.Doc, i int) { d.Line("%s", lines[i]) })
 }
 
-// ShortDoc has the steps after a repair, and their details if there is room.
+// ShortDoc has the steps after a repair, and with --verbose their details.
 func ShortDoc(next recommend.NextAction) *term.Doc {
 	d := RestartDoc(next.Steps)
 	if next.Details != nil {
-		d.IfRoom(1).Gap()
-		d.IfRoom(1).Line("%s", next.Details)
+		d.Verbose().Gap()
+		d.Verbose().Line("%s", next.Details)
 	}
 	return d
 }
 
-// RestartDoc has the steps after a repair, or before a restart, for people who type them.
-func RestartDoc(steps []restart.Step) *term.Doc { return stepsDoc(steps, false) }
-
-// ResumeDoc has the steps that resume is about to do. Only --verbose has all of them.
-func ResumeDoc(steps []restart.Step) *term.Doc {
-	d := new(term.Doc)
-	main := slices.DeleteFunc(slices.Clone(steps), func(s restart.Step) bool { return !isMain(s) })
-	if len(main) < len(steps) {
-		d.Brief().Line("The main steps; --verbose lists all %d, with their requests to PD:",
-			len(steps))
-	}
-	d.Brief().Append(stepsDoc(main, true))
-	d.Verbose().Append(stepsDoc(steps, false))
-	return d
-}
-
-// isMain tells whether the operator must see a step before resume begins: it changes the cluster
-// permanently, has a warning, or is for people. The steps that follow resume have its last screen.
-func isMain(s restart.Step) bool {
-	switch s.Kind {
-	case restart.KindMoved, restart.KindIsolate, restart.KindStopClients, restart.KindStopFeeds,
-		restart.KindCancelScaleIn, restart.KindTombstone, restart.KindRules, restart.KindReplace:
-		return true
-	case restart.KindAfter, restart.KindRestore:
-		return s.Problems != nil
-	}
-	return isForPeople(s) || len(s.Warnings) > 0
-}
-
-// isForPeople tells whether the operator does a step while resume runs. resume sends the requests
-// of an Automatic step, and recognizes its other steps by their Kind.
-func isForPeople(s restart.Step) bool {
-	return s.Kind == "" && !s.Automatic() || s.Kind == restart.KindCounters ||
-		s.Kind == restart.KindJob
-}
-
-// stepsDoc prints numbered steps. On a full screen, it leaves out their reasons. If byResume is
-// set, the steps that are not for people have only their titles and warnings.
-func stepsDoc(steps []restart.Step, byResume bool) *term.Doc {
+// RestartDoc has numbered steps for people who type them. A full screen omits their reasons.
+func RestartDoc(steps []restart.Step) *term.Doc {
 	d := new(term.Doc)
 	for i, p := range steps {
-		if i > 0 && !byResume {
+		if i > 0 {
 			d.IfRoom(term.Roomy).Gap()
 		}
-		step := d.Step(i+1, "%s", p.What)
-		const tablesShown = 20
-		AddTables(step, p.Tables, tablesShown)
-		how := step
-		if byResume && !isForPeople(p) {
-			how = step.Verbose()
-		}
-		if p.Why != "" {
-			how.IfRoom(term.Roomy-2).Line("why: %s", p.Why)
-		}
-		if p.Run != nil {
-			how.Line("$ %s", p.Run)
-		} else {
-			for _, c := range p.Commands {
-				how.Verbatim("$ " + c)
-			}
-		}
-		if p.Done != "" {
-			how.Line("done when: %s", p.Done)
-		}
-		for _, w := range p.Warnings {
-			warning, commands, _ := strings.Cut(w, "\n")
-			step.Line("careful: %s", warning)
-			step.Verbatim(commands)
-		}
-		if p.Later != "" {
-			how.Verbatim("later: " + p.Later + ": " + p.LaterCommand)
-		}
+		addStepDetails(d.Step(i+1, "%s", p.What), p)
 	}
 	return d
+}
+
+func addStepDetails(d *term.Doc, p restart.Step) {
+	const tablesShown = 20
+	addTables(d, p.Tables, tablesShown)
+	if p.Why != "" {
+		d.IfRoom(term.Roomy-2).Line("why: %s", p.Why)
+	}
+	if p.Run != nil {
+		d.Line("$ %s", p.Run)
+	} else {
+		for _, c := range p.Commands {
+			d.Verbatim("$ " + c)
+		}
+	}
+	if p.Done != "" {
+		d.Line("done when: %s", p.Done)
+	}
+	addWarnings(d, p.Warnings)
+	if p.Later != "" {
+		d.Verbatim("later: " + p.Later + ": " + p.LaterCommand)
+	}
+}
+
+// addWarnings adds those of a step. Commands may follow the first line of a warning.
+func addWarnings(d *term.Doc, warnings []string) {
+	for _, w := range warnings {
+		warning, commands, _ := strings.Cut(w, "\n")
+		d.Line("careful: %s", warning)
+		d.Verbatim(commands)
+	}
 }
 
 // addCounterSteps says how to raise the counters of TiDB that are behind the data, or may be.
@@ -145,9 +108,7 @@ func addSQLSteps(d *term.Doc, steps []restart.Step) {
 		if s.Done != "" {
 			lines.Line("done when: %s", s.Done)
 		}
-		for _, w := range s.Warnings {
-			lines.Line("careful: %s", w)
-		}
+		addWarnings(lines, s.Warnings)
 	}
 }
 
@@ -169,7 +130,7 @@ func AddFollowUps(d *term.Doc, s *loss.Summary, dirs []string) {
 		if !s.ForbidsTiDB() {
 			details = details.IfRoom(1)
 		}
-		AddTables(details, step.Tables, namesShown)
+		addTables(details, step.Tables, namesShown)
 		if step.Run != nil {
 			details.Line("%s", step.Run)
 		} else {
@@ -178,9 +139,9 @@ func AddFollowUps(d *term.Doc, s *loss.Summary, dirs []string) {
 	}
 }
 
-// AddTables lists the tables of a step. Without --verbose, it names most of them, and counts the
+// addTables lists the tables of a step. Without --verbose, it names most of them, and counts the
 // others.
-func AddTables(d *term.Doc, tables []string, most int) {
+func addTables(d *term.Doc, tables []string, most int) {
 	if len(tables) > most+1 {
 		d.Brief().Line("%s; --verbose lists all", joinFirst(tables, most))
 		d = d.Verbose()

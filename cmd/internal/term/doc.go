@@ -69,6 +69,7 @@ type Mark string
 
 const (
 	Unmarked Mark = ""
+	Bullet   Mark = "*"
 	Added    Mark = "+"
 	Changed  Mark = "~"
 	Removed  Mark = "-"

@@ -148,6 +148,11 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 	return ns.write(n)
 }
 
+// KeepsAll tells whether status will list all steps that Save notes for a repair.
+func (ns Notes) KeepsAll(repairID string) bool {
+	return ns.Dir != "" && slices.Contains(ns.Undiscarded, repairID)
+}
+
 // write replaces a note. One without steps stays, so that Find takes no note of a copy for it.
 func (ns Notes) write(n Note) error {
 	if len(n.Steps) == 0 {

@@ -97,8 +97,8 @@ func Guard(steps []restart.Step, status hint.Message, spell hint.Speller) (all [
 		if s.Kind == restart.KindForget {
 			spell = omitWithout(spell)
 			all = append(all, restart.Step{Run: spell(status),
-				What: "If a lost host ever answers again, run this at once. It also lists open " +
-					"steps, and says when all replicas are back"})
+				What: "If a lost host ever answers again, run status at once. It also lists " +
+					"open steps, and says when all replicas are back"})
 		}
 	}
 	return all

@@ -34,7 +34,7 @@ func AfterRecover(in restart.Input, t *ops.Cluster, repaired []string) NextActio
 	}
 	// Second, resume reads the directories of PD, even if the repair has not, and cleans the
 	// stores.
-	in.PDUnseen, in.ResumeCleans = false, true
+	in.PDUnseen, in.Launches = false, true
 	// Third, resume does a revival itself. It chooses the member later, so any name will do here.
 	if in.Revival() != nil {
 		in.ReviveAt = "one member"

@@ -41,7 +41,7 @@ func (r *run) doSteps(ctx context.Context) error {
 		switch {
 		case s.Automatic(), s.SavesRows, s.Kind == restart.KindIsolate,
 			s.Kind == restart.KindStopFeeds:
-			r.Say("%s", s.What)
+			r.Say("doing: %s", s.What)
 		case s.Kind == "", s.Kind == restart.KindJob: // a step for the operator
 			r.Say("manual step: %s: %s", s.What,
 				strings.ReplaceAll(strings.Join(s.Commands, "; "), ";; ", "; "))

@@ -83,6 +83,8 @@ const (
 	StateDryRun = "dry-run"
 	StateDone   = "done"
 	StateBefore = "done-before"
+	// StateReleased: the run has only let held servers start.
+	StateReleased = "released"
 )
 
 // Result tells what was done, and what is left for people.
@@ -472,7 +474,7 @@ func (r *run) readRepair(ctx context.Context) (restart.Input, *plan.Plan, error)
 		}
 		r.dirs.Location, r.dirs.Loss = r.Location, r.Cluster.LossSummary
 		in, p, err = r.dirs.Read(ctx)
-		in.ResumeCleans = r.Launcher != nil && r.Launcher.Clean != nil
+		in.Launches = r.Launcher != nil
 		if r.onlyPD != nil {
 			in, p = r.withOnlyPD(in)
 		}

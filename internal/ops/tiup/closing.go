@@ -40,15 +40,16 @@ func (d deployment) Replace(lost deploy.Nodes) restart.Step {
 	step := restart.Step{Kind: restart.KindForget, Nodes: lost.IDs(),
 		What: "If these nodes are permanently lost, remove them from TiUP",
 		Why:  "until then, tiup can start them, and the other servers look for PD there",
-		Warnings: []string{"this deletes their directories, if tiup reaches the hosts. For dead " +
-			"hosts, it prints many errors, and continues"},
+		Warnings: []string{"scale-in deletes the directories of the lost nodes, if it reaches " +
+			"them. For dead hosts, it prints many errors, and continues"},
 		Commands: []string{Command{"cluster", "scale-in", d.Name, "--force", "-N",
 			strings.Join(lost.IDs(), ",")}.String()}}
 	// The start scripts still name the lost members. Their PD gives a repaired store the addresses
 	// of the lost stores, and that store tells their peers that they are stale.
 	if len(lost.Of(deploy.PD)) > 0 && len(lost.Of(deploy.TiKV)) > 0 {
-		step.Warnings = append(step.Warnings, "do it soon. If these hosts return first, a restart "+
-			"of your TiKV can destroy the commits that only they have")
+		step.Risk = "remove the lost nodes soon. If they return first, a restart of your TiKV " +
+			"can destroy the commits that only they have"
+		step.Warnings = append(step.Warnings, step.Risk)
 	}
 	return step
 }

@@ -15,16 +15,17 @@ func BeforeStart(in Input) []Step {
 	s.addSetConfigAside()
 	s.addStartPD()
 	// resume can start PD in two cases: it revives the member in.ReviveAt, or a majority of the
-	// members starts as usual (PDRouteStart). The start is then the last step, and is left out.
-	//
-	// Two faults leave even a usual start to the operator. Wrong placement rules need a command
-	// that runs during the start (ruleFault). A lost member must be replaced after it
-	// (CureReplace).
-	startsAsUsual := s.route == PDRouteStart && s.ruleFault() == nil &&
-		len(s.faultsCuredBy(pdstate.CureReplace)) == 0
-	resumeStartsPD := in.ReviveAt != "" || startsAsUsual
-	if resumeStartsPD {
+	// members starts as usual. The start is then the last step, and is left out.
+	if in.ReviveAt != "" || s.startsAsUsual() {
 		return append([]Step(nil), s.steps[:len(s.steps)-1]...) // nil if no step is left
 	}
 	return s.steps
+}
+
+// startsAsUsual tells whether a deployment can start PD. Two faults leave that to the operator,
+// although a majority of the members is there. Wrong placement rules need a command that runs
+// during the start (ruleFault). A lost member must be replaced after it (CureReplace).
+func (s *stepBuilder) startsAsUsual() bool {
+	return s.route == PDRouteStart && s.ruleFault() == nil &&
+		len(s.faultsCuredBy(pdstate.CureReplace)) == 0
 }

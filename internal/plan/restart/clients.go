@@ -22,9 +22,12 @@ func (s *stepBuilder) addStopClients() {
 	step := Step{Kind: KindStopClients,
 		What: "Stop TiDB, TiCDC, TiFlash and all other clients of TiKV, and keep them stopped",
 		Why:  "TiDB keeps the old schema and old ranges of AUTO_INCREMENT in memory"}
-	if s.hasNoTiDB() {
+	if s.hasNoTiDB() || s.input.Launches {
 		step.What = "Stop all clients of TiKV, and keep them stopped"
 		step.Why = "they may keep ids and data from before the repair in memory"
+	}
+	if s.input.Launches {
+		step.What = "If TiKV has clients outside of this deployment, keep them stopped"
 	}
 	s.add(step)
 }

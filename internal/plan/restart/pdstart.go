@@ -24,6 +24,7 @@ func (s *stepBuilder) addStartPD() {
 	s.addCureFiles()
 	if s.input.ReviveAt != "" {
 		s.addRevive()
+		s.steps[len(s.steps)-1].ByResume = true
 		return
 	}
 	if s.input.isolatesStoppedPD() {
@@ -56,7 +57,7 @@ func (s *stepBuilder) addStartAll() {
 		}
 	}
 	dirs, machines := uniqueDirs(usable)
-	step := Step{
+	step := Step{ByResume: s.input.Launches && s.startsAsUsual(),
 		What: "Start PD as usual, but not TiKV yet: " + strings.Join(dirs, ", ") + machines,
 		Why: fmt.Sprintf("%d of %d voting members are here, a majority. PD has lost nothing "+
 			"that it acknowledged", p.Given, p.Voters),

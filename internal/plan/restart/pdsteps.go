@@ -35,8 +35,9 @@ type Input struct {
 	// ReviveAt names the member that resume makes the only one of PD. If it is empty, the operator
 	// has to do that.
 	ReviveAt string `json:"-"`
-	// ResumeCleans: resume itself sets a stale last_tikv.toml aside.
-	ResumeCleans bool `json:"-"`
+	// Launches: resume itself stops the clients of a deployment, sets a stale last_tikv.toml aside,
+	// and starts the servers.
+	Launches bool `json:"-"`
 	// Location says whether the cluster is where it last ran.
 	Location relocation.Status `json:"-"`
 	// PDMoved: the members of PD have other peer URLs than their data say, so they would look for
@@ -338,7 +339,7 @@ func (s *stepBuilder) addSetConfigAside() {
 	if stale == nil && s.input.Location.HasMoved() {
 		stale = s.input.Location.Names(relocation.Dir.HasStaleConfig)
 	}
-	if len(stale) > 0 && !s.input.ResumeCleans {
+	if len(stale) > 0 && !s.input.Launches {
 		dirs, machines := uniqueDirs(stale)
 		s.addClean(dirs, Step{
 			What: "If TiKV will run with these new paths, set last_tikv.toml aside" +

@@ -27,6 +27,8 @@ type Step struct {
 	// DoneAsksPD is set for a step before the first request, if Done has a command with PD's URL.
 	DoneAsksPD bool     `json:"-"`
 	Warnings   []string `json:"warnings,omitempty"`
+	// Risk says what can happen while the step is open, if one of Warnings is about that.
+	Risk string `json:"-"`
 	// Some steps are temporary. Later says when to revert the step, and LaterCommand how.
 	Later        string            `json:"later,omitempty"`
 	LaterCommand string            `json:"later_command,omitempty"`
@@ -48,6 +50,8 @@ type Step struct {
 	EnablesUnits bool `json:"enables_units,omitempty"`
 	// RunsResume: Run is resume, which ends a hold.
 	RunsResume bool `json:"-"`
+	// ByResume: resume does the step, although it has neither a Kind nor requests.
+	ByResume bool `json:"-"`
 	// LeftOver: an older release has left the step to people, although its kind does not say so.
 	LeftOver bool `json:"-"`
 	// Stores are the stores that the step keeps, removes or starts.
@@ -141,6 +145,21 @@ func Has(steps []Step, k Kind) bool {
 
 // Automatic tells whether resume does the step.
 func (p Step) Automatic() bool { return len(p.Requests) > 0 }
+
+// Risks returns the warnings that hold while the step is open. The others are about its commands.
+// Those about feeds and lost disks always count: an operator can resume a feed, or wipe a disk,
+// without the command.
+func (p Step) Risks() []string {
+	switch {
+	case p.Risk != "":
+		return []string{p.Risk}
+	case len(p.Relaxed) > 0:
+		return listEffects("for now, ", p.Relaxed)
+	case len(p.Commands) == 0, len(p.Feeds) > 0, p.Kind == KindForget:
+		return p.Warnings
+	}
+	return nil
+}
 
 // Short returns the short form of Steps, for an operator who uses resume. The command resume
 // replaces all steps from the first request to PD on.
