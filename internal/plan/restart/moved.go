@@ -30,12 +30,6 @@ func (in Input) isolatesStoppedPD() bool {
 // isolation names what Revival.Isolates and KindIsolate do to the records of PD.
 const isolation = "erase the old store addresses, and pause all log backups and changefeeds"
 
-// addIsolateByResume announces the isolation that resume is about to do.
-func (s *stepBuilder) addIsolateByResume() {
-	s.add(Step{What: "Isolate PD: make " + memberLabel(s.pd.Newest) + " its only member, " +
-		isolation, Why: "the servers would otherwise call the original, and write to its backups"})
-}
-
 // addIsolateByHand is for people who type each step. Even they need resume for this one.
 func (s *stepBuilder) addIsolateByHand() {
 	var stores []string

@@ -81,7 +81,9 @@ func (s *stepBuilder) addRevive() {
 		return
 	}
 	if s.input.isolatesStoppedPD() {
-		s.addIsolateByResume()
+		s.add(Step{
+			What: "Isolate PD: make " + memberLabel(s.pd.Newest) + " its only member, " + isolation,
+			Why:  "the servers would otherwise call the original, and write to its backups"})
 		return
 	}
 	p := s.pd

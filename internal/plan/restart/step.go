@@ -225,14 +225,11 @@ func (s *stepBuilder) addRunResume(repairArgs []string) {
 
 // resumeCommand returns resume for repairArgs: directories, or --plan and a file.
 func (s *stepBuilder) resumeCommand(repairArgs []string) hint.Message {
+	flags := append(hint.Args(s.tlsFlags()), relocation.URLFlag(s.url())...)
 	if len(repairArgs) == 2 && repairArgs[0] == "--plan" {
-		return hint.Say("`resume %s --plan %F`", s.resumeFlags(), repairArgs[1])
+		return hint.Say("`resume %s --plan %F`", flags, repairArgs[1])
 	}
-	return hint.Say("`resume %s %D`", s.resumeFlags(), repairArgs)
-}
-
-func (s *stepBuilder) resumeFlags() []hint.Arg {
-	return append(hint.Args(s.tlsFlags()), relocation.URLFlag(s.url())...)
+	return hint.Say("`resume %s %D`", flags, repairArgs)
 }
 
 // longestShown bounds the body of a request that resume shows before it sends it.
