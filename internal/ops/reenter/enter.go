@@ -280,7 +280,7 @@ func (e *enterer) prepareJournal() error {
 // shares the session of the catalog, as it does in the one transaction of a dry run.
 func (e *enterer) openLanes(ctx context.Context, selected int64) (err error) {
 	for !e.DryRun && selected >= 2*maxLanes && len(e.lanes) < maxLanes {
-		s, err := connect(ctx, e.client)
+		s, err := connectAgain(ctx, e.client)
 		if err != nil {
 			break
 		}

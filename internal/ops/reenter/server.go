@@ -61,6 +61,22 @@ func connect(ctx context.Context, client *sqlclient.Client) (*session, error) {
 	if err != nil {
 		return nil, err
 	}
+	return newSession(ctx, conn)
+}
+
+// connectAgain is connect for a session that is not needed. A proxy with a limit may let it wait
+// until another one ends, so it soon gives up.
+func connectAgain(ctx context.Context, client *sqlclient.Client) (*session, error) {
+	login, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	conn, err := client.Connect(login)
+	if err != nil {
+		return nil, err
+	}
+	return newSession(ctx, conn)
+}
+
+func newSession(ctx context.Context, conn *sql.Conn) (*session, error) {
 	s := &session{ctx: ctx, conn: conn}
 	if err := s.prepare(); err != nil {
 		s.close()
