@@ -240,18 +240,45 @@ func TestLaterFileNoticesBadBlocks(t *testing.T) {
 }
 
 // The only store has lost an SST with keys of the schema. The other SSTs still define its tables.
-func TestLaterFileHasTheSchemaOfADamagedStore(t *testing.T) {
-	const name = "tidb-tables"
+// rewoundWithDamage returns a store whose rewind has copied the deleted rows.
+func rewoundWithDamage(t *testing.T, name string) *site {
 	s := newSite(t, name)
 	lost := must(many.AddSST(memfs.New(s.mem), s.dirs[0], 1, time.Unix(1, 0),
 		[]report.Record{shortPut("6D", 1, 2, ""), shortPut("6E", 1, 2, "")}))
 	if err := s.mem.Remove(lost); err != nil {
 		t.Fatal(err)
 	}
-	if !s.rewindAnyway(name, nil) || len(linesWith(s.file("/now.jsonl"), `"row":{`)) == 0 {
+	if !s.rewindAnyway(name, nil) {
+		t.Fatal("the store is not rewound")
+	}
+	return s
+}
+
+func TestLaterFileHasTheSchemaOfADamagedStore(t *testing.T) {
+	s := rewoundWithDamage(t, "tidb-tables")
+	if len(linesWith(s.file("/now.jsonl"), `"row":{`)) == 0 {
 		t.Fatal("no row has columns")
 	}
 	s.demandSameFile(s.saveLater(2, s.dirs...).File, "/now.jsonl")
+}
+
+// The bounds of a copy come from its first block.
+func TestLaterFileSurvivesABadFirstBlock(t *testing.T) {
+	s := rewoundWithDamage(t, "single-default")
+	for name := range fixtures.Tree(t, s.mem, "/", "") {
+		if name = path.Join("/", name); strings.Contains(name, "/deleted-rows/default-") {
+			content := s.file(name)
+			content[1] ^= 1
+			if err := fsys.WriteFileSync(memfs.New(s.mem), name, content, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	later := s.file(s.saveLater(2, s.dirs...).File)
+	got, want := len(linesWith(later, `"key"`)), len(linesWith(s.file("/now.jsonl"), `"key"`))
+	if got != want || len(linesWith(later, `unreadable":true`)) == 0 {
+		t.Errorf("the file has %d of %d lines, or marks none as unreadable", got, want)
+	}
 }
 
 func TestOversizedIndexOfKeptRowsIsRefused(t *testing.T) {

@@ -230,6 +230,11 @@ func (r *reader) addOwnTable(i int) error {
 	f := &manifest.FileMeta{Number: firstNumber + uint64(i), Size: t.Size,
 		LargestSeq: r.LastSeq + 1}
 	f.Smallest, f.Largest, err = in.Bounds()
+	if errs.Unreadable(err) && t.CF == scan.CFDefault {
+		// As any other bad block of values, the first or last one must not cost the entire file.
+		all := scan.SpanOf(nil, nil)
+		f.Smallest, f.Largest, err = ikey.Key{User: all.Start}, ikey.Key{User: all.End}, nil
+	}
 	r.files[t.CF], r.paths[f.Number] = append(r.files[t.CF], manifest.NewFile{File: f}), path
 	return errors.Join(err, in.Close())
 }
