@@ -148,9 +148,11 @@ func TestPlanShowsTearsThatLocksProve(t *testing.T) {
 	if want := warning.FindString(local); want == "" || warning.FindString(planned) != want {
 		t.Errorf("reset:\n%s\nplan:\n%s", local, planned)
 	}
-	// The planner gets no locks from a store that is rewound alone.
-	_, alone := s.attempt("reset -n --pd /pd --force=multi-store " + toTS + safePoint + " /store0")
-	if !warning.MatchString(alone) {
+	// The planner gets no locks from a store that is rewound alone. Its verdict warns already,
+	// so only --json has the time.
+	_, alone := s.attempt("reset -n --json --pd /pd --force=multi-store,raft-tail " + toTS +
+		safePoint + " /store0")
+	if !strings.Contains(alone, `"torn_at"`) {
 		t.Errorf("reset of one store:\n%s", alone)
 	}
 	if _, out := s.attempt("inspect --limits" + s.all()); !strings.Contains(out, "1 torn") {
