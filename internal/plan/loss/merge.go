@@ -51,7 +51,7 @@ func mergeRewinds(a, b *Rewind) *Rewind {
 }
 
 // IsCounted tells whether the number of deleted commits or rows is known.
-func (r *Rewind) IsCounted() bool { return !r.Price().IsFree() }
+func (r *Rewind) IsCounted() bool { return !r.IsFree() }
 
 func mergePeriods(a, b *Period) *Period {
 	if a == nil || b == nil {

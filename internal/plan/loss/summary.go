@@ -8,6 +8,7 @@ package loss
 
 import (
 	"cmp"
+	"encoding/json"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -97,23 +98,24 @@ func (t Table) CanHaveRows() bool {
 type Rewind struct {
 	T      mvcc.TS `json:"to_ts"`
 	ToTime string  `json:"to_time"`
-	// Newest is the last of the commits; 0: unknown.
-	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
-	// The counts are those of a report.Price, which cannot be embedded: the hash of a plan covers
-	// the order of these fields, and that Commits is omitted. All are zero if nobody has counted.
-	Commits   int64 `json:"commits,omitempty"`
-	Estimated bool  `json:"estimated,omitempty"`
-	report.ChangedRows
-	// Tables have the changed rows. They are unknown in the plans of older releases.
+	// The counts are zero if nobody has counted, and Newest is 0 if it is unknown.
+	report.Price
+	// Tables have the changed rows; nil: unknown.
 	Tables []Table `json:"tables,omitempty"`
 	// OnlyRows: these are the commits of a single rewind, and are known to include no DDL.
 	OnlyRows bool `json:"only_rows,omitempty"`
 }
 
-// Price returns the counts in the form that all screens state.
-func (r *Rewind) Price() *report.Price {
-	return &report.Price{Commits: r.Commits, Estimated: r.Estimated, ChangedRows: r.ChangedRows,
-		Newest: r.Newest}
+// MarshalJSON writes the times first, and omits Commits if nobody has counted them.
+func (r Rewind) MarshalJSON() ([]byte, error) {
+	type plain Rewind
+	return json.Marshal(struct {
+		T       mvcc.TS `json:"to_ts"`
+		ToTime  string  `json:"to_time"`
+		Newest  mvcc.TS `json:"newest_commit_ts,omitempty"`
+		Commits int64   `json:"commits,omitempty"`
+		plain
+	}{r.T, r.ToTime, r.Newest, r.Commits, plain(r)})
 }
 
 // Period is the time in which the cluster may have accepted commits that it no longer has.

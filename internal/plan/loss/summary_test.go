@@ -1,6 +1,7 @@
 package loss
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -82,5 +83,21 @@ func TestMerge(t *testing.T) {
 	}
 	if !both.Permanent().ForbidsTiDB() || !both.Permanent().IsEmpty() || second.Permanent() != nil {
 		t.Errorf("the permanent parts are %+v and %+v", both.Permanent(), second.Permanent())
+	}
+}
+
+// Plans, undo files and the state of resume store these two forms.
+func TestRewindKeepsItsJSON(t *testing.T) {
+	for _, stored := range []string{`{"to_ts":"5","to_time":"x"}`,
+		`{"to_ts":"5","to_time":"x","newest_commit_ts":"9","commits":1,"estimated":true,"rows":4,` +
+			`"user_rows":3,"index_entries":2,"rows_estimated":true,"raw_entries":6,` +
+			`"tables":[{"owner":"user","certainty":"certain"}],"only_rows":true}`} {
+		var r Rewind
+		if err := json.Unmarshal([]byte(stored), &r); err != nil {
+			t.Fatal(err)
+		}
+		if again, err := json.Marshal(r); string(again) != stored {
+			t.Errorf("%s has become %s: %v", stored, again, err)
+		}
 	}
 }

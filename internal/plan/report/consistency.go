@@ -155,15 +155,9 @@ type Price struct {
 	Commits   int64 `json:"commits"`
 	Estimated bool  `json:"estimated,omitempty"`
 
-	// The other fields are set once the stores have previewed the rewind.
+	// The other fields are set once the stores have previewed the rewind. They count a row
+	// once, however many replicas it has.
 
-	ChangedRows
-	// Newest is the last of the commits.
-	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
-}
-
-// ChangedRows are the rows that a rewind changes, without their replicas.
-type ChangedRows struct {
 	// Rows leaves out the index entries. UserRows is the part of them in the tables of users.
 	Rows          int64 `json:"rows,omitempty"`
 	UserRows      int64 `json:"user_rows,omitempty"`
@@ -171,6 +165,8 @@ type ChangedRows struct {
 	RowsEstimated bool  `json:"rows_estimated,omitempty"`
 	// RawEntries counts the deleted versions of RawKV in API V2.
 	RawEntries int64 `json:"raw_entries,omitempty"`
+	// Newest is the last of the commits.
+	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
 }
 
 // IsFree tells whether the rewind deletes no committed data.

@@ -117,9 +117,9 @@ func Rewind(t mvcc.TS, price *report.Price, newest mvcc.TS) *loss.Rewind {
 	if t == 0 || price != nil && price.IsFree() {
 		return nil
 	}
-	price = cmp.Or(price, new(report.Price))
-	return &loss.Rewind{T: t, ToTime: t.RFC3339(), Newest: cmp.Or(price.Newest, newest),
-		Commits: price.Commits, Estimated: price.Estimated, ChangedRows: price.ChangedRows}
+	counts := *cmp.Or(price, new(report.Price))
+	counts.Newest = cmp.Or(counts.Newest, newest)
+	return &loss.Rewind{T: t, ToTime: t.RFC3339(), Price: counts}
 }
 
 // findPeriod returns the period in which commits may be missing; nil if there is none. It leaves

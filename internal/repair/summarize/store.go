@@ -26,9 +26,9 @@ func Store(res *agent.Result, p *plan.Plan, forced []string) *loss.Summary {
 	if since, until := findPeriodOfTables(res.Losses); since != 0 {
 		s.Missing = loss.NewPeriod(since, until, false)
 	}
-	if t := res.Totals; t != nil { // the first release has reset one store without a plan
-		rows := report.ChangedRows{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
-		s.Deleted = Rewind(t.ToTS, &report.Price{ChangedRows: rows}, t.NewestCommitTS)
+	if t := res.Totals; t != nil { // a reset of one store may have no plan
+		rows := &report.Price{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
+		s.Deleted = Rewind(t.ToTS, rows, t.NewestCommitTS)
 	}
 	if slices.Contains(accepted, new(problem.RowsNotCompared).Name()) {
 		s.Tables = loss.Join(append(s.Tables, listUncompared(res.Problems)...))
