@@ -58,7 +58,7 @@ func (s *site) readReceipt(path string) (all []savedVersion) {
 // priced is the part of a repair's --json that is about its price.
 type priced struct {
 	Plan        *plan.Plan
-	Loss        *repair.Loss
+	Loss        *repair.RewindEffect
 	DeletedRows deletedrows.Receipt `json:"deleted_rows"`
 }
 

@@ -32,7 +32,7 @@ const (
 type Losses struct {
 	// Tables sum up the ranges that are not complete: one entry for each table and fate. The worst
 	// fate comes first, then the most rows, then the lowest key.
-	Tables []TableLoss `json:"tables"`
+	Tables []TableFate `json:"tables"`
 	// CompleteTables counts the known tables of which every key is proven complete.
 	CompleteTables int `json:"complete_tables"`
 	// Ranges are sorted and do not overlap. Those of a plan cover all keys. A range that is not
@@ -75,10 +75,10 @@ type LossRange struct {
 	MissingWrites
 }
 
-// TableLoss sums up the ranges of one table that have the same fate. Outside of TiDB's keys, ranges
+// TableFate sums up the ranges of one table that have the same fate. Outside of TiDB's keys, ranges
 // that lie side by side are one entry without a Name. Cause is that of the range with the most
 // rows.
-type TableLoss struct {
+type TableFate struct {
 	Table int64 `json:"table_id,omitempty"`
 	// Name, Owner and PartitionOf are those of the ranges.
 	Name        string     `json:"table,omitempty"`
@@ -97,10 +97,10 @@ type TableLoss struct {
 }
 
 // Label names the data for people: "shop.orders (rows 41000..58999)".
-func (t TableLoss) Label() string { return loss.Table{Name: t.Name, Keys: t.Keys}.Label() }
+func (t TableFate) Label() string { return loss.Table{Name: t.Name, Keys: t.Keys}.Label() }
 
 // Of returns the tables with one fate.
-func (l *Losses) Of(f Fate) (out []TableLoss) {
+func (l *Losses) Of(f Fate) (out []TableFate) {
 	for _, t := range l.Tables {
 		if t.Fate == f {
 			out = append(out, t)

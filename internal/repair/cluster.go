@@ -90,7 +90,7 @@ type ClusterResult struct {
 	compare.Coverage                 // of the last examination
 	// Loss counts the rows and versions that a rewind deletes. It is nil unless this run has
 	// made the plan.
-	Loss *Loss `json:"loss,omitempty"`
+	Loss *RewindEffect `json:"loss,omitempty"`
 	// LossSummary is that of the plan, with the problems that the stores have accepted since.
 	LossSummary *loss.Summary `json:"loss_summary,omitempty"`
 	// DeletedRows says where these versions are saved; nil if the repair deletes none.

@@ -16,8 +16,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Loss counts what the readers of a cluster lose by a rewind.
-type Loss struct {
+// RewindEffect counts what the readers of a cluster lose and keep by a rewind.
+type RewindEffect struct {
 	// Counts counts a row once for each replica. Logical counts it only once, and so has the
 	// numbers that a client sees.
 	Counts
@@ -35,7 +35,7 @@ type Loss struct {
 }
 
 // Price sums up the loss in the form of a plan. All screens state this value.
-func (l *Loss) Price() *report.Price {
+func (l *RewindEffect) Price() *report.Price {
 	p := &report.Price{Newest: l.Newest, Estimated: l.Inexact}
 	p.Rows, p.RawEntries, p.RowsEstimated = l.Logical.Rows, l.Logical.RawEntries, l.Inexact
 	if l.Commits != nil {
@@ -52,7 +52,7 @@ func (l *Loss) Price() *report.Price {
 	return p
 }
 
-// Counts are the numbers of a Loss.
+// Counts are the numbers of a RewindEffect.
 type Counts struct {
 	Versions   int64 `json:"versions_removed"`
 	Rows       int64 `json:"rows_changed"`
@@ -68,8 +68,8 @@ type Counts struct {
 	LocksCommitted int64 `json:"locks_committed"`
 	LocksRemoved   int64 `json:"locks_removed"`
 
-	Tables    []*rewrite.TableLoss `json:"tables"`
-	Histogram []rewrite.Bucket     `json:"histogram"`
+	Tables    []*rewrite.TableTally `json:"tables"`
+	Histogram []rewrite.Bucket      `json:"histogram"`
 	// Times is Histogram in its finest form.
 	Times rewrite.Histogram `json:"-"`
 }
@@ -82,7 +82,7 @@ const histogramBars = 12
 func countsOf(t *rewrite.Tally, sources ...*report.Input) Counts {
 	c := Counts{Versions: t.VersionsRemoved, Rows: t.RowsChanged, RawEntries: t.RawRemoved,
 		RowsNow: t.RowsNow, RowsAtT: t.RowsLeft(), Estimated: t.Estimated,
-		LocksCommitted: t.LocksCommitted, LocksRemoved: t.LocksRemoved, Tables: t.TableLosses(),
+		LocksCommitted: t.LocksCommitted, LocksRemoved: t.LocksRemoved, Tables: t.ListTables(),
 		Histogram: t.Histogram.Buckets(histogramBars), Times: t.Histogram,
 		IndexNow: t.IndexNow, IndexAtT: t.IndexAtT}
 	hasTiDB := false
@@ -210,9 +210,9 @@ func sumPreviews(members []*Participant,
 
 // describeLoss returns what readers lose by the rewind of a plan, with the problems of that loss.
 func describeLoss(p *plan.Plan, reports *report.Input, members []*Participant,
-	c *deletedrows.Count) *Loss {
+	c *deletedrows.Count) *RewindEffect {
 	all, once := c.All, c.Once
-	l := &Loss{Newest: all.Newest, Inexact: !c.Exact, Commits: c.Txns}
+	l := &RewindEffect{Newest: all.Newest, Inexact: !c.Exact, Commits: c.Txns}
 	for _, m := range rewoundMembers(members) {
 		s := m.Preview
 		l.Newest = max(l.Newest, s.NewestCommitTS)
@@ -258,11 +258,12 @@ func (m *Participant) unreadableRows(p *plan.Plan) []problem.Problem {
 }
 
 // LossOf returns the loss of one store alone, in all its replicas; nil without a rewind.
-func LossOf(p *agent.Preview) *Loss {
+func LossOf(p *agent.Preview) *RewindEffect {
 	if p == nil {
 		return nil
 	}
 	all := p.Estimate().All
 	c := countsOf(&all)
-	return &Loss{Counts: c, Logical: c, Newest: max(p.NewestCommitTS, all.Newest), Inexact: true}
+	return &RewindEffect{Counts: c, Logical: c, Newest: max(p.NewestCommitTS, all.Newest),
+		Inexact: true}
 }

@@ -26,7 +26,7 @@ type Overview struct {
 	// Stores are the previews of the stores that change or have problems of their own.
 	Stores []*agent.Result
 	// Loss is the data that readers lose by a rewind; nil without one.
-	Loss *Loss
+	Loss *RewindEffect
 	// DeletedRows says where the rewind saves the rows that it deletes; nil if there are none.
 	DeletedRows *deletedrows.Receipt
 	// Dirs are those of the stores; nil for a plan from reports.

@@ -22,7 +22,7 @@ import (
 func TestLossCountsRowsOnce(t *testing.T) {
 	const at = mvcc.TS(471206526023106561)
 	fs := fixtures.Disk(fixtures.Mem(t, "v857-restored3"))
-	var first *repair.Loss
+	var first *repair.RewindEffect
 	for _, dirs := range [][]string{{"/store0", "/store1", "/store2"},
 		{"/store2", "/store0", "/store1"}} {
 		var s *repair.Overview

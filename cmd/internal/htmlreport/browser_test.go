@@ -143,8 +143,8 @@ func full(t *testing.T) *Page {
 	newest := p.plan.Consistency.Newest
 	p.plan.ToTS = newest - 20_000<<18
 	at := p.plan.ToTS.Physical() >> 9
-	p.Loss(&repair.Loss{Newest: newest, Logical: repair.Counts{Versions: 3132, Rows: 2012,
-		Tables: []*rewrite.TableLoss{
+	p.Loss(&repair.RewindEffect{Newest: newest, Logical: repair.Counts{Versions: 3132, Rows: 2012,
+		Tables: []*rewrite.TableTally{
 			{Name: "shop.orders", Versions: 3120, Rows: 2000, Bytes: 1 << 20},
 			{Name: "shop.customers", Versions: 12, Rows: 12, Bytes: 900}},
 		Times: rewrite.Histogram{Shift: 9,

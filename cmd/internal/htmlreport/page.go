@@ -48,8 +48,8 @@ type Page struct {
 	// Choices are the lines in which check offers several commands.
 	Choices []hint.Message
 	// Lost are the versions that a rewind deletes, by table.
-	Lost []*rewrite.TableLoss
-	loss *repair.Loss
+	Lost []*rewrite.TableTally
+	loss *repair.RewindEffect
 	// summary is that of SetLossSummary. It counts only without a plan.
 	summary *loss.Summary
 }
@@ -124,7 +124,7 @@ func (p *Page) Violations(vs []verify.Violation) {
 }
 
 // Loss adds the loss by a rewind.
-func (p *Page) Loss(l *repair.Loss) {
+func (p *Page) Loss(l *repair.RewindEffect) {
 	if p != nil && l != nil {
 		p.loss, p.Lost = l, render.RewoundTables(&l.Logical)
 	}

@@ -87,7 +87,7 @@ func (p *Page) timeLine(stores []mapStore) *timeLine {
 
 // findNewestCommits returns the end of each store, by its id. A rewind deletes more commits than
 // the data shows: those in unapplied log entries, and those that are still locks. loss may be nil.
-func findNewestCommits(in *report.Input, loss *repair.Loss) map[uint64]mvcc.TS {
+func findNewestCommits(in *report.Input, loss *repair.RewindEffect) map[uint64]mvcc.TS {
 	newest := map[uint64]mvcc.TS{}
 	var ofAll mvcc.TS
 	add := func(store uint64, ts mvcc.TS) {

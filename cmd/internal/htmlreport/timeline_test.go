@@ -52,7 +52,7 @@ func every(n int, from, step time.Duration) (ends []mvcc.TS) {
 func losing(ranges ...plan.LossRange) *plan.Losses {
 	l := &plan.Losses{Ranges: ranges}
 	for _, r := range ranges {
-		l.Tables = append(l.Tables, plan.TableLoss{Name: r.Name, Owner: r.Owner, Keys: r.Keys,
+		l.Tables = append(l.Tables, plan.TableFate{Name: r.Name, Owner: r.Owner, Keys: r.Keys,
 			MissingWrites: r.MissingWrites})
 	}
 	return l
@@ -79,8 +79,9 @@ func timeLines() map[string]timeCase {
 		Consistency: &report.Consistency{State: report.TxnsWhole, TS: noon(0),
 			Time: noon(0).RFC3339()}},
 		noon(6*second), noon(-second), noon(2*second))
-	rewound.Loss(&repair.Loss{Newest: noon(6 * second), Logical: repair.Counts{Versions: 1500,
-		Rows: 700,
+	rewound.Loss(&repair.RewindEffect{Newest: noon(6 * second), Logical: repair.Counts{
+		Versions: 1500,
+		Rows:     700,
 		Times: rewrite.Histogram{Shift: 9, Counts: map[int64]int64{
 			noon(0).Physical() >> 9: 1200, noon(6*second).Physical() >> 9: 300}}}})
 	torn := ending(&plan.Plan{Consistency: &report.Consistency{State: report.TxnsTorn, Torn: 1,
@@ -91,9 +92,9 @@ func timeLines() map[string]timeCase {
 			{Versions: 10, MaxCommitTS: noon(3 * second)}}}}}},
 		noon(second), noon(4*second), 0)
 	idle := ending(&plan.Plan{ToTS: noon(0)}, noon(-3*day), noon(0), noon(0)+1, noon(4*ms))
-	idle.Loss(&repair.Loss{Newest: noon(16 * ms), Logical: repair.Counts{RawEntries: 1}})
+	idle.Loss(&repair.RewindEffect{Newest: noon(16 * ms), Logical: repair.Counts{RawEntries: 1}})
 	late := ending(&plan.Plan{ToTS: noon(0)}, noon(-time.Hour))
-	late.Loss(&repair.Loss{})
+	late.Loss(&repair.RewindEffect{})
 	thirty := ending(&plan.Plan{ToTS: noon(0), Consistency: &report.Consistency{
 		TS: noon(-20 * time.Hour)}}, append(every(27, -13*ms, ms), noon(-20*time.Hour),
 		noon(20*time.Hour), noon(20*time.Hour+ms))...)
@@ -250,7 +251,7 @@ func TestBarsReachTheDeletedCommits(t *testing.T) {
 	} {
 		p := ending(&plan.Plan{ToTS: noon(0)}, noon(29*second), noon(29*second))
 		change(p.reports)
-		p.Loss(&repair.Loss{Newest: noon(68 * second)})
+		p.Loss(&repair.RewindEffect{Newest: noon(68 * second)})
 		page, _ := written(t, p)
 		lanes := between(page, `<div class="lane"`, "<p ")
 		want := []string{
@@ -284,7 +285,7 @@ func TestOneFigureInEachTile(t *testing.T) {
 func TestSentences(t *testing.T) {
 	p := timeLines()["rewound"].page
 	for i := range int64(7) {
-		p.plan.Losses.Tables = append(p.plan.Losses.Tables, plan.TableLoss{Owner: loss.User,
+		p.plan.Losses.Tables = append(p.plan.Losses.Tables, plan.TableFate{Owner: loss.User,
 			Name: fmt.Sprint("shop.t", i), MissingWrites: plan.MissingWrites{Fate: plan.FateLost}})
 	}
 	page, _ := written(t, p)

@@ -42,7 +42,7 @@ func (r CommandInfo) listForced() (names []string) {
 
 // addLoss adds the section for a plan, and returns it. rewound counts the versions that the rewind
 // deletes, and may be nil.
-func (s *screen) addLoss(p *plan.Plan, loss *loss.Summary, rewound *repair.Loss) *term.Doc {
+func (s *screen) addLoss(p *plan.Plan, loss *loss.Summary, rewound *repair.RewindEffect) *term.Doc {
 	section := AddLoss(&s.Doc, LossHeading, loss)
 	// Say how many tables are safe, but not while checks are open, or if GC may have deleted rows
 	// of any table.
@@ -87,26 +87,26 @@ func (s *screen) addLostKeys(section *term.Doc, l *plan.Losses) {
 // LossDetails returns a line for each table of a loss statement: its keys, its rows, their time,
 // and the cause. The worst fate comes first, and within it the tables of users. l may be nil.
 func LossDetails(l *plan.Losses) []LabeledLine {
-	return listDetails(l, func(plan.TableLoss) bool { return true })
+	return listDetails(l, func(plan.TableFate) bool { return true })
 }
 
 // certainDetails is LossDetails for the certain losses that have more to say than the short form:
 // they have a number of rows, or affect only some keys of a table.
 func certainDetails(l *plan.Losses) []LabeledLine {
-	return listDetails(l, func(t plan.TableLoss) bool {
+	return listDetails(l, func(t plan.TableFate) bool {
 		return t.Fate == plan.FateLost && (t.Rows > 0 || t.Name != "" && t.Keys != "")
 	})
 }
 
-func listDetails(l *plan.Losses, keep func(plan.TableLoss) bool) (lines []LabeledLine) {
+func listDetails(l *plan.Losses, keep func(plan.TableFate) bool) (lines []LabeledLine) {
 	if l == nil {
 		return nil
 	}
 	labels := map[plan.Fate]Label{plan.FateLost: Certain, plan.FatePossible: Possible,
 		plan.FateIdle: Unlikely}
 	for _, fate := range []plan.Fate{plan.FateLost, plan.FatePossible, plan.FateIdle} {
-		losses := slices.DeleteFunc(l.Of(fate), func(t plan.TableLoss) bool { return !keep(t) })
-		slices.SortStableFunc(losses, func(a, b plan.TableLoss) int {
+		losses := slices.DeleteFunc(l.Of(fate), func(t plan.TableFate) bool { return !keep(t) })
+		slices.SortStableFunc(losses, func(a, b plan.TableFate) int {
 			return cmp.Or(a.Owner, loss.KeyRange).Compare(cmp.Or(b.Owner, loss.KeyRange))
 		})
 		for _, t := range losses {
@@ -118,7 +118,7 @@ func listDetails(l *plan.Losses, keep func(plan.TableLoss) bool) (lines []Labele
 }
 
 // describeMissing says how many rows are missing, when they were written, and why.
-func describeMissing(t plan.TableLoss) string {
+func describeMissing(t plan.TableFate) string {
 	if t.Fate == plan.FateIdle {
 		return "no recent write was found"
 	}

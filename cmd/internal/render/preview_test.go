@@ -37,7 +37,7 @@ func disaster() *repair.Overview {
 	p := &plan.Plan{Final: true, FailedStores: []uint64{1, 5, 9}, ToTS: at, ToTime: at.RFC3339(),
 		Consistency: &report.Consistency{State: report.TxnsWhole}, Losses: &plan.Losses{},
 		Summary: plan.Totals{Rewound: 41200, Tombstoned: 46}}
-	lost := &repair.Loss{Newest: at + 1089*second,
+	lost := &repair.RewindEffect{Newest: at + 1089*second,
 		Logical: repair.Counts{Versions: 880410, Rows: 412380, RowsNow: 96e6, RowsAtT: 95e6}}
 	var ps []problem.Problem
 	for i := range uint64(27) {
@@ -59,8 +59,8 @@ func disaster() *repair.Overview {
 			r.Decision, r.Cause = plan.DecisionCreate, plan.Cause{Kind: plan.CauseNoReplica}
 			ps = append(ps, &problem.Hole{Region: r.ID, Store: 10, Data: name})
 			lost.Logical.Tables = append(lost.Logical.Tables,
-				&rewrite.TableLoss{Name: name, Owner: loss.User, Rows: 10, Versions: 20})
-			p.Losses.Tables = append(p.Losses.Tables, plan.TableLoss{Name: name, Owner: loss.User,
+				&rewrite.TableTally{Name: name, Owner: loss.User, Rows: 10, Versions: 20})
+			p.Losses.Tables = append(p.Losses.Tables, plan.TableFate{Name: name, Owner: loss.User,
 				MissingWrites: plan.MissingWrites{Fate: plan.FateLost,
 					Cause: replicastate.LossNoReplica,
 					Rows:  1000}})
@@ -101,7 +101,7 @@ func TestNoneOnlyIfWhole(t *testing.T) {
 			for _, to := range []mvcc.TS{0, at} {
 				p := &plan.Plan{Consistency: &c, Losses: losses, ToTS: to, Price: &report.Price{}}
 				text := CommandInfo{}.Cluster(&repair.Overview{Plan: p,
-					Loss: &repair.Loss{}}).String()
+					Loss: &repair.RewindEffect{}}).String()
 				has(t, text, want)
 				if !c.Holds() {
 					has(t, text, "!none")
@@ -112,7 +112,7 @@ func TestNoneOnlyIfWhole(t *testing.T) {
 }
 
 func TestQuestion(t *testing.T) {
-	for want, l := range map[string]repair.Loss{
+	for want, l := range map[string]repair.RewindEffect{
 		"Delete no commit, and keep 1 row?": {Logical: repair.Counts{RowsAtT: 1}},
 		"Delete the changes of 1 row, the last 1.5s, and keep 184 rows?": {Newest: at + second*3/2,
 			Counts:  repair.Counts{Versions: 3, Rows: 3, RowsAtT: 552},
@@ -149,8 +149,8 @@ func TestRefusalHasAllFlags(t *testing.T) {
 
 // A few seconds of inserts change TiDB's counters, and no table of the system.
 func TestRewoundCountsOnlyUsersRows(t *testing.T) {
-	l := &repair.Loss{Newest: at + second, Logical: repair.Counts{Versions: 15, Rows: 9,
-		Tables: []*rewrite.TableLoss{{Name: "meta", Owner: loss.Schema, Versions: 9, Rows: 3},
+	l := &repair.RewindEffect{Newest: at + second, Logical: repair.Counts{Versions: 15, Rows: 9,
+		Tables: []*rewrite.TableTally{{Name: "meta", Owner: loss.Schema, Versions: 9, Rows: 3},
 			{Name: "bank.notes", ID: 112, Owner: loss.User, Versions: 6, Rows: 6,
 				IndexEntries: 2}}}}
 	has(t, describeRewound(&plan.Plan{ToTS: at}, l), "4 rows of your tables")

@@ -23,7 +23,7 @@ import (
 
 // describeRewound says in one line what the rewind of a plan deletes; "" if nothing. l may be
 // nil. It counts only if the plan has no price.
-func describeRewound(p *plan.Plan, l *repair.Loss) string {
+func describeRewound(p *plan.Plan, l *repair.RewindEffect) string {
 	deleted := summarize.Plan(p).Deleted
 	if p.Price == nil && l != nil {
 		deleted = summarize.Rewind(p.ToTS, l.Price(), l.Newest)
@@ -77,21 +77,21 @@ func AddSaveRows(d *term.Doc, dirs []string) {
 
 // RewoundTables returns the tables that lose versions: those of users first, and then by their
 // rows. A table has one entry for all its partitions.
-func RewoundTables(c *repair.Counts) (tables []*rewrite.TableLoss) {
-	nameOf := func(t *rewrite.TableLoss) string {
+func RewoundTables(c *repair.Counts) (tables []*rewrite.TableTally) {
+	nameOf := func(t *rewrite.TableTally) string {
 		if t.Owner == loss.Schema {
 			return loss.SchemaName
 		}
 		return cmp.Or(t.PartitionOf, t.Name)
 	}
 	for _, parts := range groupBy(c.Tables, nameOf) {
-		sum := &rewrite.TableLoss{Name: nameOf(parts[0]), ID: parts[0].ID, Owner: parts[0].Owner}
+		sum := &rewrite.TableTally{Name: nameOf(parts[0]), ID: parts[0].ID, Owner: parts[0].Owner}
 		for _, part := range parts {
 			sum.Add(part)
 		}
 		tables = append(tables, sum)
 	}
-	slices.SortStableFunc(tables, func(a, b *rewrite.TableLoss) int {
+	slices.SortStableFunc(tables, func(a, b *rewrite.TableTally) int {
 		return cmp.Or(a.Owner.Compare(b.Owner), cmp.Compare(b.TableRows(), a.TableRows()))
 	})
 	return tables
@@ -99,11 +99,11 @@ func RewoundTables(c *repair.Counts) (tables []*rewrite.TableLoss) {
 
 // sumUpFrom returns the tables before i, and one entry with a name for the others. A single other
 // table stays: its sum would take the same line.
-func sumUpFrom(tables []*rewrite.TableLoss, i int, name string) []*rewrite.TableLoss {
+func sumUpFrom(tables []*rewrite.TableTally, i int, name string) []*rewrite.TableTally {
 	if i < 0 || len(tables) <= i+1 {
 		return tables
 	}
-	sum := &rewrite.TableLoss{Name: name}
+	sum := &rewrite.TableTally{Name: name}
 	for _, t := range tables[i:] {
 		sum.Add(t)
 	}
@@ -167,7 +167,7 @@ func listReverted(p *plan.Plan) (statements []string) {
 }
 
 // logicalCounts returns the loss as a client sees it, not once for each replica; nil without l.
-func logicalCounts(l *repair.Loss) *repair.Counts {
+func logicalCounts(l *repair.RewindEffect) *repair.Counts {
 	if l == nil {
 		return nil
 	}
@@ -179,12 +179,12 @@ const tablesPriced = 10
 
 // addRewoundVersions adds the versions that a rewind deletes, by table and by time. The numbers are
 // without index entries, and so are those of the receipt.
-func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.Loss) {
+func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.RewindEffect) {
 	c, about := &deleted.Logical, ""
 	if deleted.Inexact {
 		about = "about "
 	}
-	table := func(d *term.Doc, all []*rewrite.TableLoss, maxTables int) {
+	table := func(d *term.Doc, all []*rewrite.TableTally, maxTables int) {
 		t := d.Table("TABLE", "ROWS CHANGED", "VERSIONS").Right(1, 2)
 		for _, l := range sumUpFrom(all, maxTables, humanize.Number(len(all)-maxTables)+" more") {
 			t.Add(l.Name, about+humanize.Number(l.TableRows()),
@@ -197,7 +197,7 @@ func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.Loss) {
 		summed, name = loss.System, "TiDB's own tables"
 	}
 	firstSummed := slices.IndexFunc(all,
-		func(t *rewrite.TableLoss) bool { return t.Owner.Compare(summed) >= 0 })
+		func(t *rewrite.TableTally) bool { return t.Owner.Compare(summed) >= 0 })
 	if !s.showsOnlyRefusal() { // the loss summary has named the first tables
 		table(d.Brief(), sumUpFrom(all, firstSummed, name), tablesPriced)
 	}

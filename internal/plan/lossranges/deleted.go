@@ -163,7 +163,7 @@ func NameOfRows(t problem.TableRows) loss.Naming {
 		PartitionOf: t.PartitionOf}
 }
 
-func allHaveNames(tables []plan.TableLoss) bool {
+func allHaveNames(tables []plan.TableFate) bool {
 	for _, t := range tables {
 		if t.Name == "" {
 			return false

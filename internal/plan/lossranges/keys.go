@@ -157,7 +157,7 @@ func (b border) describe() string {
 
 // markGlobalIndexes narrows the entries that have the id of a partitioned table itself. Only global
 // indexes are stored under that id, so the bare name would make a false claim about the partitions.
-func (c *Catalog) markGlobalIndexes(tables []plan.TableLoss) {
+func (c *Catalog) markGlobalIndexes(tables []plan.TableFate) {
 	isPartitioned := map[string]bool{}
 	for _, t := range c.tables {
 		if t.Partition != "" {

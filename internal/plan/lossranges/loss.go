@@ -372,7 +372,7 @@ func (c *Catalog) hasNothingToName(r plan.LossRange) bool {
 }
 
 // sumByTable sums up the ranges of each table and fate. A table with a loss is not listed as idle.
-func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
+func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableFate {
 	type key struct {
 		fate  plan.Fate
 		table int64
@@ -405,7 +405,7 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 			}
 		}
 	}
-	out := []plan.TableLoss{}
+	out := []plan.TableFate{}
 	for _, g := range groups {
 		_, lost := groupOf[key{plan.FateLost, g[0].Table, g[0].Name}]
 		_, possible := groupOf[key{plan.FatePossible, g[0].Table, g[0].Name}]
@@ -415,7 +415,7 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 		}
 	}
 	c.markGlobalIndexes(out)
-	slices.SortStableFunc(out, func(a, b plan.TableLoss) int {
+	slices.SortStableFunc(out, func(a, b plan.TableFate) int {
 		return cmp.Or(cmp.Compare(slices.Index(fates, a.Fate), slices.Index(fates, b.Fate)),
 			cmp.Compare(b.Rows, a.Rows))
 	})
@@ -423,9 +423,9 @@ func (c *Catalog) sumByTable(ranges []plan.LossRange) []plan.TableLoss {
 }
 
 // sum sums up the sorted ranges of one table and fate.
-func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
+func (c *Catalog) sum(ranges []plan.LossRange) plan.TableFate {
 	r := ranges[0]
-	t := plan.TableLoss{Table: r.Table, Name: r.Name, Owner: r.Owner, PartitionOf: r.PartitionOf,
+	t := plan.TableFate{Table: r.Table, Name: r.Name, Owner: r.Owner, PartitionOf: r.PartitionOf,
 		Keys: r.Keys, Ranges: len(ranges), MissingWrites: r.MissingWrites}
 	// The range with the most rows gives the cause. LossOutcome only follows from another cause.
 	most := r.Rows
@@ -456,7 +456,7 @@ func (c *Catalog) sum(ranges []plan.LossRange) plan.TableLoss {
 }
 
 // countIndexEntries sets IndexEntries and Mixed. The indexes of a table lie before its rows.
-func (c *Catalog) countIndexEntries(t *plan.TableLoss, ranges []plan.LossRange) {
+func (c *Catalog) countIndexEntries(t *plan.TableFate, ranges []plan.LossRange) {
 	hasIndex := func(id int64) bool { return len(c.tables[id].Indexes) > 0 }
 	firstRow := keyrange.RowSpan(t.Table).Start
 	for _, r := range ranges {

@@ -267,7 +267,7 @@ func (c *counter) beginRow(user []byte) {
 // addVersion counts a version of the current row on some replicas. On newest of them, it is the
 // newest version of its row, and so decides whether clients find the row today.
 func (c *counter) addVersion(t *rewrite.Tally, v *newer.Version, replicas, newest int64) {
-	loss := rewrite.TableLoss{Name: c.space, Versions: replicas, Rows: newest,
+	loss := rewrite.TableTally{Name: c.space, Versions: replicas, Rows: newest,
 		Bytes: replicas * v.RecordSize}
 	if c.prefix.Info.KeyspaceID == nil {
 		loss.ID = c.prefix.Info.TableID

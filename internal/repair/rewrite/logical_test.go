@@ -318,9 +318,9 @@ func told(t *testing.T, e *Effect) map[string]any {
 		}
 		return out
 	}
-	tables := map[string]TableLoss{}
+	tables := map[string]TableTally{}
 	for n, l := range e.Tables {
-		tables[n] = TableLoss{Name: l.Name, Versions: l.Versions, Rows: l.Rows, Bytes: l.Bytes}
+		tables[n] = TableTally{Name: l.Name, Versions: l.Versions, Rows: l.Rows, Bytes: l.Bytes}
 	}
 	return map[string]any{
 		"versions": e.VersionsRemoved, "rows": e.RowsChanged, "bytes": e.BytesRemoved,

@@ -36,7 +36,7 @@ type shardReader struct {
 	// rowCounter and rowTable point into tallies, at the numbers to which the row adds.
 	// handleRemovedRecord looks them up at the first deleted version; until then, rowTable is nil.
 	rowCounter *counter
-	rowTable   *TableLoss
+	rowTable   *TableTally
 	lastKey    []byte // user key in the last call of trackVisibility
 
 	// Progress.

@@ -15,7 +15,7 @@ type tableNames struct {
 	id   int64
 }
 
-// of returns the name and the id under which a TableLoss counts a row. rowKey is its database key
+// of returns the name and the id under which a TableTally counts a row. rowKey is its database key
 // without a timestamp. A row outside of all tables gets the name of its part of the key space. The
 // id is 0 for such a row, and for a table in a keyspace.
 func (t *tableNames) of(rowKey []byte) (string, int64) {

@@ -28,15 +28,15 @@ type Tally struct {
 	LocksCommitted  int64
 	LocksRemoved    int64
 	RowsOfLocks     int64 // rows that LocksCommitted add, minus those that they delete
-	Tables          map[string]*TableLoss
+	Tables          map[string]*TableTally
 	Histogram       Histogram
 	// Raw is the share of API V2's raw entries in all these numbers; nil: there is none.
 	Raw *Tally `json:",omitempty"`
 }
 
-// TableLoss counts the versions that a rewind deletes in one table, or in another part of the key
+// TableTally counts the versions that a rewind deletes in one table, or in another part of the key
 // space.
-type TableLoss struct {
+type TableTally struct {
 	Name     string `json:"name"`
 	ID       int64  `json:"table_id,omitempty"` // 0: no table, or one in a keyspace
 	Versions int64  `json:"versions"`
@@ -52,7 +52,7 @@ type TableLoss struct {
 }
 
 // Add adds the numbers of o.
-func (l *TableLoss) Add(o *TableLoss) {
+func (l *TableTally) Add(o *TableTally) {
 	l.Versions += o.Versions
 	l.Rows += o.Rows
 	l.Bytes += o.Bytes
@@ -61,10 +61,10 @@ func (l *TableLoss) Add(o *TableLoss) {
 }
 
 // TableRows is Rows without the index entries.
-func (l *TableLoss) TableRows() int64 { return l.Rows - l.IndexEntries }
+func (l *TableTally) TableRows() int64 { return l.Rows - l.IndexEntries }
 
 // RowVersions is Versions without those of index entries.
-func (l *TableLoss) RowVersions() int64 { return l.Versions - l.IndexVersions }
+func (l *TableTally) RowVersions() int64 { return l.Versions - l.IndexVersions }
 
 // Add adds the numbers of o.
 func (t *Tally) Add(o *Tally) {
@@ -96,7 +96,7 @@ func (t *Tally) Add(o *Tally) {
 }
 
 // AddRemoved counts versions of one table that have the commit_ts ts.
-func (t *Tally) AddRemoved(ts mvcc.TS, l *TableLoss) {
+func (t *Tally) AddRemoved(ts mvcc.TS, l *TableTally) {
 	t.VersionsRemoved += l.Versions
 	t.RowsChanged += l.Rows
 	t.BytesRemoved += l.Bytes
@@ -108,12 +108,12 @@ func (t *Tally) AddRemoved(ts mvcc.TS, l *TableLoss) {
 // RowsLeft counts the rows that a reader finds after the rewind.
 func (t *Tally) RowsLeft() int64 { return t.RowsAtT + t.RowsOfLocks }
 
-func (t *Tally) table(name string, id int64) *TableLoss {
+func (t *Tally) table(name string, id int64) *TableTally {
 	if t.Tables == nil {
-		t.Tables = map[string]*TableLoss{}
+		t.Tables = map[string]*TableTally{}
 	}
 	if t.Tables[name] == nil {
-		t.Tables[name] = &TableLoss{Name: name, ID: id}
+		t.Tables[name] = &TableTally{Name: name, ID: id}
 	}
 	return t.Tables[name]
 }
@@ -122,7 +122,7 @@ func (t *Tally) table(name string, id int64) *TableLoss {
 // versions need no map access.
 type counter struct {
 	Tally
-	last *TableLoss // of the last call of table
+	last *TableTally // of the last call of table
 	// recent buffers counts for the histogram. Bucket b uses the slot b modulo maxBuckets. The
 	// count of a slot moves into the histogram when another bucket needs the slot, or in flush.
 	recent [maxBuckets]struct {
@@ -131,7 +131,7 @@ type counter struct {
 	}
 }
 
-func (t *counter) table(name string, id int64) *TableLoss {
+func (t *counter) table(name string, id int64) *TableTally {
 	if t.last == nil || t.last.Name != name {
 		t.last = t.Tally.table(name, id)
 	}
@@ -139,7 +139,7 @@ func (t *counter) table(name string, id int64) *TableLoss {
 }
 
 // countRemoved counts one version that the rewind deletes.
-func (t *counter) countRemoved(ts mvcc.TS, size int64, table *TableLoss) {
+func (t *counter) countRemoved(ts mvcc.TS, size int64, table *TableTally) {
 	t.VersionsRemoved++
 	t.BytesRemoved += size
 	table.Versions++
@@ -170,10 +170,10 @@ func (t *counter) flush() *Tally {
 	return &t.Tally
 }
 
-// TableLosses lists the tables that lose versions, the largest loss first.
-func (t *Tally) TableLosses() []*TableLoss {
-	out := slices.AppendSeq(make([]*TableLoss, 0, len(t.Tables)), maps.Values(t.Tables))
-	slices.SortFunc(out, func(a, b *TableLoss) int {
+// ListTables lists the tables that lose versions, the largest loss first.
+func (t *Tally) ListTables() []*TableTally {
+	out := slices.AppendSeq(make([]*TableTally, 0, len(t.Tables)), maps.Values(t.Tables))
+	slices.SortFunc(out, func(a, b *TableTally) int {
 		return cmp.Or(cmp.Compare(b.Versions, a.Versions), cmp.Compare(a.Name, b.Name))
 	})
 	return out

@@ -23,7 +23,7 @@ type Evidence struct {
 	// Names are the tables of TiDB's schema, by id.
 	Names map[int64]report.TableName
 	// Rewound are the tables in which the rewind deletes versions.
-	Rewound []*rewrite.TableLoss
+	Rewound []*rewrite.TableTally
 	// Problems are those of the stores and of the rewind. They may repeat those of the plan.
 	Problems []problem.Record
 }
@@ -174,11 +174,11 @@ func findPeriodOfTables(l *plan.Losses) (since, until mvcc.TS) {
 		return 0, 0
 	}
 	recent := slices.DeleteFunc(slices.Clone(l.Tables),
-		func(t plan.TableLoss) bool { return t.Fate == plan.FateIdle || t.Since == 0 })
+		func(t plan.TableFate) bool { return t.Fate == plan.FateIdle || t.Since == 0 })
 	// TiDB writes some of its tables only every few minutes. Their periods begin that much earlier,
 	// and would hide the time that matters.
 	ofPeople := slices.DeleteFunc(slices.Clone(recent),
-		func(t plan.TableLoss) bool { return t.Owner == loss.Housekeeping })
+		func(t plan.TableFate) bool { return t.Owner == loss.Housekeeping })
 	if len(ofPeople) > 0 {
 		recent = ofPeople
 	}

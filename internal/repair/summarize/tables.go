@@ -91,7 +91,7 @@ func listTablesFromTotals(p *plan.Plan) (tables []loss.Table) {
 }
 
 // listRewound returns the tables in which a rewind changes rows.
-func listRewound(rewound []*rewrite.TableLoss) []loss.Table {
+func listRewound(rewound []*rewrite.TableTally) []loss.Table {
 	var tables []loss.Table
 	for _, lost := range rewound {
 		t := newTable(loss.Naming{Name: lost.Name, Owner: lost.Owner,
