@@ -47,8 +47,12 @@ func (b *runner) reenter(s shape, scale float64) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", w.name, err)
 			}
-			results.add("| %s | %d | %.2f s | %.2f s, %d MiB | %.1f |", w.name, transactions,
-				theirs, ours.wall, ours.rss>>20, theirs/ours.wall)
+			results.add("| %s | %d | %.2f s | %.2f s | %.1f |", w.name, transactions, theirs,
+				ours.wall, theirs/ours.wall)
+			// A child inherits the peak of this process, so its own is at most that high.
+			if ours.rss > 512<<20 {
+				return fmt.Errorf("%s: %d MiB are above the default --memory", w.name, ours.rss>>20)
+			}
 		}
 	}
 	return nil
