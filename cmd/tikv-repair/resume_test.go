@@ -206,8 +206,8 @@ func TestResume(t *testing.T) {
 			if status != 0 ||
 				!strings.Contains(out, "Left for you:\n1. ") ||
 				!strings.Contains(out, `/config/replicate -d '{"max-replicas":3}'`+"\n") ||
-				!strings.HasSuffix(out, "repair: max-replicas. The steps above restore them.\n\n"+
-					"Done: all regions have a leader.\n") {
+				!strings.Contains(out, "repair: max-replicas. The steps below restore them.\n") ||
+				!strings.HasSuffix(out, "\n\nDone: all regions have a leader.\n") {
 				t.Fatalf("status %d, %s", status, out)
 			}
 			if got := pd.writes; !slices.Equal(got, want[len(want)-min(len(got), len(want)):]) ||
