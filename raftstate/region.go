@@ -16,7 +16,8 @@ const (
 	InitLogTerm  = 5
 )
 
-// Epoch is metapb.RegionEpoch: Version guards the key range, ConfVer the peer list.
+// Epoch is metapb.RegionEpoch: Version counts the changes of the key range, ConfVer those of the
+// peer list.
 type Epoch struct {
 	ConfVer uint64 `json:"conf_ver"`
 	Version uint64 `json:"version"`

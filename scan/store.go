@@ -5,8 +5,8 @@
 // write-ahead logs, and those that a rocks.Overlay has added on top without changing these files.
 // A "database key" is a key as RocksDB has it; data keys begin with 'z'.
 //
-// cursor.go reads the records of each key for compare, the guard and the sums; logoverlay.go adds
-// unapplied entries, and tests/sums pins the bytes of the sums. lostlog.go notices a missing
+// cursor.go reads the records of each key for compare, the loss check and the sums; logoverlay.go
+// adds unapplied entries, and tests/sums pins the bytes of the sums. lostlog.go notices a missing
 // write-ahead log, collected.go and destroyed.go find what GC has deleted, and openrunning.go opens
 // a running store.
 package scan

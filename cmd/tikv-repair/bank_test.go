@@ -201,7 +201,7 @@ func (s *site) fleetPlan(flags string) (p *plan.Plan, first string) {
 		}
 	}
 	collect("")
-	const rounds = 3 // for the plan and its guard
+	const rounds = 3 // for the plan and its loss check
 	for round := range rounds {
 		out, _ := s.run(0, "plan --pd /pd -o /plan.json"+s.failed()+flags, files...)
 		if round == 0 {

@@ -53,7 +53,8 @@ func TestCheckReadsOnce(t *testing.T) {
 	}
 }
 
-// Only the guard reads the bad block, when it looks for the rows of the replica that is deleted.
+// Only the loss check reads the bad block, when it looks for the rows of the replica that is
+// deleted.
 func TestQuickHealsDamageThatItMeetsLate(t *testing.T) {
 	t.Parallel()
 	w := withPDs{t, fixtures.Mem(t, "multi4-dr-learner")}

@@ -17,7 +17,7 @@ import (
 
 // spellClosing makes the steps that follow resume ready to paste.
 func (a *app) spellClosing(steps []restart.Step) []restart.Step {
-	steps = closing.Guard(closing.Order(steps, nil), hint.Say("`status DIR…`"), a.Spell)
+	steps = closing.PrefixStatus(closing.Order(steps, nil), hint.Say("`status DIR…`"), a.Spell)
 	a.SpellSteps(steps)
 	return steps
 }

@@ -28,11 +28,11 @@ func TestClosingStepsOfTiup(t *testing.T) {
 		}
 	}
 	out, _ := p.want(0, "resume --without h2 --verbose")
-	const guarded = "$ tikv-repair status --tiup prod && tiup cluster "
+	const prefixed = "$ tikv-repair status --tiup prod && tiup cluster "
 	inOrder(t, out, "Left for you: 1. If these nodes are permanently lost",
-		guarded+"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000,h3:3000 ",
+		prefixed+"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000,h3:3000 ",
 		"If a lost host ever answers again", `{"max-replicas":3}`, "only 2 replicas, not 3",
-		guarded+"scale-out prod ", "/scale-out-prod.yaml", "tikv-repair discard")
+		prefixed+"scale-out prod ", "/scale-out-prod.yaml", "tikv-repair discard")
 
 	pd.answer("config", `{"replication":{"max-replicas":2,"enable-placement-rules":"false"}}`)
 	p.want(0, "status", "Still open", `{"max-replicas":3}`)

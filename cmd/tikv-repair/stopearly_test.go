@@ -97,8 +97,8 @@ func TestCheckStopsWhenItKnowsEnough(t *testing.T) {
 	contains(t, screen, "old rows were NOT checked", "or without --quick")
 }
 
-// If the guard would read too much, check leaves it to the command, and says so.
-func TestCheckSkipsALongGuard(t *testing.T) {
+// If the loss check would read too much, check leaves it to the command, and says so.
+func TestCheckSkipsALongLossCheck(t *testing.T) {
 	t.Parallel()
 	for _, patience := range []time.Duration{time.Minute, time.Nanosecond} {
 		// The plan deletes a replica with the old rows.

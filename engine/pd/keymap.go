@@ -55,7 +55,7 @@ var keyRules = []keyRule{
 	{"R/service_middleware", "limits of PD's own API", nil},
 	{"R/gc/safe_point", "", decodeTS(16, (*decoder).addSafePoint)},
 	{"R/gc/safe_point/service/**", "", (*decoder).decodeServiceSafePoint},
-	{"R/gc/gc_state_revision", "guard of GC transactions", nil},
+	{"R/gc/gc_state_revision", "revision of the GC state", nil},
 	{"R/gc/global_gc_barriers/**", "", (*decoder).decodeGlobalBarrier},
 	{"R/keyspaces/meta/*", "", (*decoder).decodeKeyspace},
 	{"R/keyspaces/id/**", "name of a keyspace", nil},

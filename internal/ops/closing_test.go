@@ -98,8 +98,8 @@ func TestOpenClosingSteps(t *testing.T) {
 }
 
 func TestNoWithoutAfterScaleIn(t *testing.T) {
-	steps := closing.Guard([]restart.Step{{Kind: restart.KindForget, Commands: []string{"in"}},
-		{Kind: restart.KindScaleOut, Commands: []string{"out"}}},
+	steps := closing.PrefixStatus([]restart.Step{{Kind: restart.KindForget,
+		Commands: []string{"in"}}, {Kind: restart.KindScaleOut, Commands: []string{"out"}}},
 		hint.Message{{Command: []hint.Arg{{Text: "status"}, {Text: "--without"}, {Text: "b"}}}},
 		func(t hint.Message) hint.Message { return t })
 	if got := fmt.Sprint(steps[0].Commands, steps[2].Commands); got !=

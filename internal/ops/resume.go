@@ -77,7 +77,7 @@ func (c *Cluster) adaptCurl(lines []string) {
 	curl := c.Curl(c.FirstMember())
 	for i, line := range lines {
 		if rest, ok := strings.CutPrefix(line, "curl"); ok && curl != "curl" {
-			// A guarded request has a second curl.
+			// A request with a condition has a second curl.
 			rest = strings.Replace(rest, "&& curl"+restart.Certificates, "&& curl", 1)
 			rest = strings.Replace(rest, "&& curl", "&& "+curl, 1)
 			lines[i] = curl + strings.TrimPrefix(rest, restart.Certificates)

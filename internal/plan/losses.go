@@ -119,12 +119,13 @@ func (l *Losses) At(key []byte) *LossRange {
 	return keyrange.At(l.Ranges, key)
 }
 
-// Loss returns the loss statement of a plan, with the rows that the guard has found since. It is
-// nil if the plan has none, as when it rewinds a store without its cluster.
-func (p *Plan) Loss() *Losses { return cmp.Or(p.Guarded, p.Losses) }
+// Loss returns the loss statement of a plan, with the rows that the loss check has found since. It
+// is nil if the plan has none, as when it rewinds a store without its cluster.
+func (p *Plan) Loss() *Losses { return cmp.Or(p.CheckedLosses, p.Losses) }
 
-// KeepGuarded makes the findings of the guard a part of the plan. The caller must then call Seal.
-func (p *Plan) KeepGuarded() { p.Losses, p.Consistency = p.Loss(), p.Verdict() }
+// KeepLossCheck makes the findings of the loss check a part of the plan. The caller must then call
+// Seal.
+func (p *Plan) KeepLossCheck() { p.Losses, p.Consistency = p.Loss(), p.Verdict() }
 
 // MayLose tells whether the repaired cluster may lack commits that its backups have, because of a
 // rewind or a loss.

@@ -19,7 +19,7 @@ type Mend struct {
 	Others OtherReplicas `json:"other_replicas,omitempty"`
 	// Stopped are the other stores that cannot have changed since their reports.
 	Stopped []uint64 `json:"stopped_stores,omitempty"`
-	// Compares: the guard will read the other stores of a deployment.
+	// Compares: the loss check will read the other stores of a deployment.
 	Compares bool `json:"-"`
 	// Known are the newest descriptors on the other stores of a deployment. They are set only if
 	// the store has lost region records.

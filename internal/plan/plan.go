@@ -89,7 +89,8 @@ type Plan struct {
 	KeptCounters []KeptCounter `json:"kept_counters,omitempty"`
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
-	// RowsCompared: the guard has compared the rows of all stores, and Problems has its findings.
+	// RowsCompared: the loss check has compared the rows of all stores, and Problems has its
+	// findings.
 	RowsCompared bool     `json:"rows_compared,omitempty"`
 	Forced       []string `json:"forced,omitempty"` // the problems accepted with --force
 	// PD must allocate ids and timestamps above these.
@@ -124,17 +125,18 @@ type Plan struct {
 	// Optional are questions that may stay unanswered. The plan is then final, but assumes the
 	// worst, and may delete replicas that are intact.
 	Optional []report.Request `json:"optional_questions,omitempty"`
-	// Losses is the loss statement from the reports alone. The guard may later find more lost rows
-	// (Deleted), which gives a second statement (Guarded). The method Loss returns the current one.
+	// Losses is the loss statement from the reports alone. The loss check may later find more lost
+	// rows (Deleted), which gives a second statement (CheckedLosses). The method Loss returns the
+	// current one.
 	Losses   *Losses          `json:"losses,omitempty"`
 	Problems []problem.Record `json:"problems"` // sorted; accepted ones included
 
 	// Deleted are the rows that the result lacks, as far as the opened stores have shown it.
 	Deleted []*problem.RowsDeleted `json:"-"`
-	// Guarded is Losses with these rows; nil if there are none.
-	Guarded *Losses `json:"-"`
-	// GuardedConsistency is the same for Consistency.
-	GuardedConsistency *report.Consistency `json:"-"`
+	// CheckedLosses is Losses with these rows; nil if there are none.
+	CheckedLosses *Losses `json:"-"`
+	// CheckedConsistency is the same for Consistency.
+	CheckedConsistency *report.Consistency `json:"-"`
 
 	// source is the loaded file, perhaps packed: another release may encode the fields differently.
 	source []byte

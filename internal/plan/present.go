@@ -76,9 +76,9 @@ func (p *Plan) MayBeCollected() bool {
 	return p.SafePoint > p.ToTS || !p.KnowsSafePoint() || p.HasOldPD()
 }
 
-// Verdict returns what a plan says about transactions, with the rows that the guard has found
+// Verdict returns what a plan says about transactions, with the rows that the loss check has found
 // since. It is nil if the plan has no verdict.
-func (p *Plan) Verdict() *report.Consistency { return cmp.Or(p.GuardedConsistency, p.Consistency) }
+func (p *Plan) Verdict() *report.Consistency { return cmp.Or(p.CheckedConsistency, p.Consistency) }
 
 // UnpackChanged is Input.Unpack for the regions that the plan changes, and for those whose keys it
 // gives to other regions.

@@ -95,7 +95,7 @@ type ClusterResult struct {
 	LossSummary *loss.Summary `json:"loss_summary,omitempty"`
 	// DeletedRows says where these versions are saved; nil if the repair deletes none.
 	DeletedRows *deletedrows.Receipt `json:"deleted_rows,omitempty"`
-	// Losses is the loss statement of the plan, with the rows that the guard has found since.
+	// Losses is the loss statement of the plan, with the rows that the loss check has found since.
 	Losses *plan.Losses `json:"losses,omitempty"`
 	Dirs   []string     `json:"-"` // of all stores
 	// Unread: damage in the SSTs was not looked for.

@@ -5,7 +5,7 @@
 //	open.go         open all stores; identify.go gives them lost records back
 //	examine.go      compare their replicas
 //	plan.go         collect the reports, and let the planner decide
-//	prepare.go      let each store plan its part; guard.go and loss.go judge what it deletes
+//	prepare.go      let each store plan its part; losscheck.go and loss.go judge what it deletes
 //	deletedrows.go  count the versions that a rewind deletes, and save them
 //	examined.go     for check: stop here, and plan another choice on the open stores
 //	run.go          show, ask, fence, write, examine again, release
@@ -51,9 +51,9 @@ type driver struct {
 	warnedOfMemory bool
 	// staysOpen is set by Examine: only damage makes the driver open the stores again.
 	staysOpen bool
-	// lastForecast and timeOfGuards are for silent dry runs; see dryrun.go.
-	lastForecast Forecast
-	timeOfGuards time.Duration
+	// lastForecast and timeOfLossChecks are for silent dry runs; see dryrun.go.
+	lastForecast     Forecast
+	timeOfLossChecks time.Duration
 }
 
 // attempt is the state of one pass from opening the stores to the preview. repeat clears it before
@@ -67,7 +67,7 @@ type attempt struct {
 	// tables; may be nil. updatePlannerInput sets it, so that the last examination skips them, too.
 	schema compare.Schema
 	// equalReplicas are those in which that examination has found the same rows, by region id. The
-	// guard need not read them again.
+	// loss check need not read them again.
 	equalReplicas map[uint64]plan.EqualReplicas
 	// reports are the input from which decide has made the plan; nil if this run has not made it.
 	reports *report.Input
@@ -79,10 +79,11 @@ type attempt struct {
 	members []*Participant
 	// pdsWithMeta are the directories of PD that have a region-meta. findMetas sets them.
 	pdsWithMeta []rpc.Client
-	// guardFinished is set by runGuard if the guard had work to do, and has finished it.
-	guardFinished bool
-	// skipsGuard is set by prepare if a silent dry run has no time for the guard.
-	skipsGuard bool
+	// lossCheckFinished is set by runLossCheck if the loss check had work to do, and has finished
+	// it.
+	lossCheckFinished bool
+	// skipsLossCheck is set by prepare if a silent dry run has no time for the loss check.
+	skipsLossCheck bool
 	// rowsFile is the file for the rows that the rewind deletes; nil: they are not saved.
 	rowsFile *deletedrows.File
 }
@@ -142,7 +143,7 @@ func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
 		run.Confirm = func() (bool, error) { return o.Confirm(d.overview) }
 	}
 	state, err := Run(ctx, run, d.planAll)
-	if err == nil && d.skipsGuard {
+	if err == nil && d.skipsLossCheck {
 		err = ErrTooLong
 	}
 	d.show()
@@ -174,8 +175,8 @@ func (d *driver) repeat(ctx context.Context, steps func() error) error {
 		d.attempt = attempt{result: &ClusterResult{Stores: []*agent.Result{}}}
 		err := steps()
 		if err == nil || errors.Is(err, errAgain) {
-			// A store may have read past damage since its report. The guard would then take the
-			// rows of a bad block for rows that the plan deletes.
+			// A store may have read past damage since its report. The loss check would then take
+			// the rows of a bad block for rows that the plan deletes.
 			err = cmp.Or(d.checkNoDamageMet(ctx, new(report.Input)), err)
 		}
 		metDamage := errors.Is(err, agent.ErrDamageMet) || errs.Unreadable(err)

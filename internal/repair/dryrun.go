@@ -14,9 +14,9 @@ import (
 // goes no further than the preview.
 type Silent struct {
 	// Patience is the time limit for reading. If the steps before the plan are estimated to take
-	// longer, the run ends with ErrTooLong before them. If the guard is, the run skips it, shows
-	// its preview, and ends with ErrTooLong unless it is refused. The guards of all choices share
-	// the limit.
+	// longer, the run ends with ErrTooLong before them. If the loss check is, the run skips it,
+	// shows its preview, and ends with ErrTooLong unless it is refused. The loss checks of all
+	// choices share the limit.
 	Patience time.Duration
 	// HasReadOldData: check has found no damage in the data that ClusterOptions.Quick skips.
 	HasReadOldData bool
@@ -38,16 +38,17 @@ func (d *driver) limitReading() error {
 	return nil
 }
 
-// hasTimeToGuard tells whether the run can afford the guard. If so, it counts that time as spent.
-func (d *driver) hasTimeToGuard() bool {
+// hasTimeForLossCheck tells whether the run can afford the loss check. If so, it counts that time
+// as spent.
+func (d *driver) hasTimeForLossCheck() bool {
 	if d.options.Silent == nil {
 		return true
 	}
-	total := d.timeOfGuards + d.timeToRead(d.bytesToGuard)
+	total := d.timeOfLossChecks + d.timeToRead(d.bytesOfLossCheck)
 	if total > d.options.Silent.Patience {
 		return false
 	}
-	d.timeOfGuards = total
+	d.timeOfLossChecks = total
 	return true
 }
 
@@ -69,14 +70,14 @@ func (d *driver) bytesToPlan(s *clusterStore) int64 {
 	return max(0, s.load.Quick-s.load.Passed)
 }
 
-// bytesToGuard estimates the bytes that the guard reads on a store: one replica of average size for
-// each replica that loses rows. Most actions of a plan change only the peers of a region.
-func (d *driver) bytesToGuard(s *clusterStore) int64 {
+// bytesOfLossCheck estimates the bytes that the loss check reads on a store: one replica of average
+// size for each replica that loses rows. Most actions of a plan change only the peers of a region.
+func (d *driver) bytesOfLossCheck(s *clusterStore) int64 {
 	return s.load.OfReplicas(countLosers(d.plan, s.StoreID, d.options.Quick))
 }
 
 // countLosers returns how many replicas of a store a plan deletes, empties or joins with others, or
-// leaves as learners whose rows the leader may replace. With quick, the guard mostly skips a
+// leaves as learners whose rows the leader may replace. With quick, the loss check mostly skips a
 // learner that applies no entries.
 func countLosers(p *plan.Plan, store uint64, quick bool) (n int) {
 	part := p.Store(store)

@@ -71,7 +71,7 @@ func (f *offlineCluster) runDriver(ctx context.Context, o plan.Options,
 	return d.finishPlanFile(f.reports), nil
 }
 
-// finishPlanFile adds the results of the guard and of the previews to the plan, and renews its
+// finishPlanFile adds the results of the loss check and of the previews to the plan, and renews its
 // hash. It returns the overview for the operator.
 func (d *driver) finishPlanFile(reports *report.Input) *Overview {
 	p := d.plan
@@ -84,7 +84,7 @@ func (d *driver) finishPlanFile(reports *report.Input) *Overview {
 			sum.Takes = max(sum.Takes, m.Preview.Takes()) // each store has a machine of its own
 		}
 	}
-	if d.guardFinished { // apply need not look at the rows again
+	if d.lossCheckFinished { // apply need not look at the rows again
 		p.RowsCompared = true
 	}
 	p.Previewed = sum.Loss != nil

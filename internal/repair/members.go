@@ -29,7 +29,7 @@ func (d *driver) prepareMembers(ctx context.Context, run *Options) error {
 	}
 	if d.mode.onePart { // the plan may be an outline
 		store := d.stores[0].StoreID
-		if !d.plan.RowsCompared { // the guard will run, and looks at the actions of all stores
+		if !d.plan.RowsCompared { // the loss check will run, and looks at the actions of all stores
 			store = plan.AllStores
 		}
 		withPart, err := d.plan.WithPart(store)

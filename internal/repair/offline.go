@@ -55,7 +55,7 @@ func newOfflineCluster(in *report.Input) *offlineCluster {
 // report. All other calls go to findAnswer.
 func (f *offlineCluster) stores() (out []rpc.Client) {
 	for _, r := range f.reported {
-		replies := slices.Concat(r.openingReplies(f), r.planningReplies(f), r.guardReplies(f))
+		replies := slices.Concat(r.openingReplies(f), r.planningReplies(f), r.lossCheckReplies(f))
 		out = append(out, &rpc.Recorded{Name: r.dir, Implied: replies,
 			Find: func(name string, arg any) (json.RawMessage, error) {
 				return f.findAnswer(r.opened.StoreID, name, arg)
@@ -106,17 +106,17 @@ func (f *offlineCluster) findAnswer(store uint64, name string, arg any) (json.Ra
 func awaitsAnswerFiles(err error) bool { return errors.Is(err, rpc.ErrUnanswered) }
 
 // addOpenQuestions adds the unanswered questions about p to that plan. Most are optional: the plan
-// can be applied without their answers. But the guard's results may unblock a blocked plan. Then
-// the guard's questions must be answered, and the plan is not final.
+// can be applied without their answers. But the results of the loss check may unblock a blocked
+// plan. Then its questions must be answered, and the plan is not final.
 func (f *offlineCluster) addOpenQuestions(p *plan.Plan) {
 	if f.currentPlan() != p {
 		return
 	}
-	guardMayUnblock := len(p.Blocking()) > 0 && !isBlockedForGood(p)
+	checkMayUnblock := len(p.Blocking()) > 0 && !isBlockedForGood(p)
 	for _, id := range slices.Sorted(maps.Keys(f.unanswered)) {
 		q := *f.unanswered[id]
 		slices.Sort(q.Stores)
-		if guardMayUnblock && q.OfGuard() {
+		if checkMayUnblock && q.IsOfLossCheck() {
 			p.Questions, p.Final = append(p.Questions, q), false
 		} else {
 			p.Optional = append(p.Optional, q)
@@ -124,9 +124,9 @@ func (f *offlineCluster) addOpenQuestions(p *plan.Plan) {
 	}
 }
 
-// affectedPeers returns the peers that the guard must know: those that the plan affects, and those
-// that have one of the keys. It caches the result, because the guard asks all stores with the same
-// keys.
+// affectedPeers returns the peers that the loss check must know: those that the plan affects, and
+// those that have one of the keys. It caches the result, because the loss check asks all stores
+// with the same keys.
 func (f *offlineCluster) affectedPeers(keys []raftstate.Key) livePeers {
 	f.mu.Lock()
 	defer f.mu.Unlock()

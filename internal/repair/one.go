@@ -50,7 +50,7 @@ func (e *Edit) Locate(h rpc.Host) {
 }
 
 // One changes a single store without a plan for the cluster, for example to edit a region. It calls
-// prepare, runs the guard, and lets Run confirm, write and verify the change.
+// prepare, runs the loss check, and lets Run confirm, write and verify the change.
 //
 // prepare plans the change. preview shows it to the operator. preview and others may be nil. The
 // result is nil after an error other than a refusal.
@@ -72,11 +72,11 @@ func One(ctx context.Context, store rpc.Client, others Others, o Options,
 		// If this run continues an interrupted one (Begun), the problems that the operator has
 		// accepted then stay accepted.
 		m.Prepared, o.Force = *edit.Prepared, acceptedProblems(edit.Accepted, nil)
-		// An interrupted run has passed the guard already.
+		// An interrupted run has passed the loss check already.
 		if !m.Begun {
 			r := losscheck.Repair{SafePoint: unknownSafePoint, Evicted: edit.Evicted,
 				Stores: []losscheck.Member{{Store: store, Actions: edit.Actions}}}
-			_, err = guardRows(ctx, r, []*Participant{m}, others)
+			_, err = findLostRows(ctx, r, []*Participant{m}, others)
 		}
 		return []*Participant{m}, err
 	})

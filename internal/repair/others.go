@@ -17,8 +17,8 @@ import (
 )
 
 // A command for one store, such as tombstone or mend, relies on the other stores to have the rows
-// that it deletes. This file opens these stores for the guard. A store that does not open is left
-// out, so the guard reports the rows that only this store could have as not compared.
+// that it deletes. This file opens these stores for the loss check. A store that does not open is
+// left out, so the loss check reports the rows that only this store could have as not compared.
 //
 // The changed store is locked before any other is read, and a store that another run has locked
 // does not open. So two commands at the same time cannot rely on each other's replicas.
@@ -81,7 +81,7 @@ func (d *driver) findForgottenPeers(ctx context.Context) error {
 	if recordsLost, _ := d.findLostRecords(own.StoreID); !recordsLost {
 		return nil
 	}
-	// The guard opens the same stores later, and then names those that fail.
+	// The loss check opens the same stores later, and then names those that fail.
 	quiet := rpc.WithSay(ctx, nil)
 	w, err := openWitnesses(quiet, d.options.Others, own.ClusterID, own.StoreID, nil)
 	defer w.close()

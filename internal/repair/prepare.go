@@ -15,7 +15,7 @@ import (
 // The step can show that the plan keeps an unusable replica. The driver then notes the replica in
 // the planner's options, and errAgain makes it plan again.
 
-// prepare lets all stores prepare their parts, runs the guard, and collects the previews. It
+// prepare lets all stores prepare their parts, runs the loss check, and collects the previews. It
 // completes the options with which Run then writes the stores.
 //
 // A refusal is not returned as an error, but put into run.Refused. So Run still shows the plan to
@@ -24,7 +24,7 @@ func (d *driver) prepare(ctx context.Context, run *Options) error {
 	if d.mode.fromFiles && !d.plan.Final {
 		return nil // `plan` must wait until the stores have answered the planner's questions
 	}
-	// Refuse before any row is read, unless the guard's results may still unblock the plan.
+	// Refuse before any row is read, unless the loss check's results may still unblock the plan.
 	if isBlockedForGood(d.plan) && d.mustRefusePlan() {
 		run.Refused = d.planRefusal()
 		if !d.previewsDespiteRefusal() {
@@ -35,12 +35,12 @@ func (d *driver) prepare(ctx context.Context, run *Options) error {
 	if err := d.prepareMembers(ctx, run); err != nil {
 		return err
 	}
-	if d.skipsGuard = !d.hasTimeToGuard(); !d.skipsGuard {
-		if err := d.runGuard(ctx); err != nil {
+	if d.skipsLossCheck = !d.hasTimeForLossCheck(); !d.skipsLossCheck {
+		if err := d.runLossCheck(ctx); err != nil {
 			return err
 		}
 	}
-	if d.mustRefusePlan() { // the guard has not unblocked it
+	if d.mustRefusePlan() { // the loss check has not unblocked it
 		run.Refused = d.planRefusal()
 		if !d.previewsDespiteRefusal() {
 			d.members = nil

@@ -12,8 +12,8 @@ import (
 // restore a damaged row, and none may be gone before that row is read:
 //
 //   - The raft logs. Each store reads the records that they have: see probeStores.
-//   - A replica that the plan deletes. The guard reads it, and the replicas that stay. See also
-//     compareBesideDeleted.
+//   - A replica that the plan deletes. The loss check reads it, and the replicas that stay. See
+//     also compareBesideDeleted.
 //   - A replica that stays. It can wait for the commands that status lists.
 //
 // Any sign of damage ends the attempt with agent.ErrDamageMet. The next one is a full repair.
@@ -47,8 +47,9 @@ func (d *driver) probeStores(ctx context.Context) (doubted map[uint64]bool, _ er
 	return doubted, err
 }
 
-// compareBesideDeleted compares the replicas that stay beside a deleted one. The guard is content
-// if one of them has a row. But if another lacks it, the deleted replica has the deciding vote.
+// compareBesideDeleted compares the replicas that stay beside a deleted one. The loss check is
+// content if one of them has a row. But if another lacks it, the deleted replica has the deciding
+// vote.
 func (d *driver) compareBesideDeleted(ctx context.Context) error {
 	if !d.givesUpAtDoubt() || !d.canExamine() {
 		return nil

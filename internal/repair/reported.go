@@ -153,8 +153,8 @@ func (r *reportedStore) planningReplies(f *offlineCluster) []rpc.Reply {
 	}
 }
 
-// guardReplies handle the calls of the guard that need no rows.
-func (r *reportedStore) guardReplies(f *offlineCluster) []rpc.Reply {
+// lossCheckReplies handle the calls of the loss check that need no rows.
+func (r *reportedStore) lossCheckReplies(f *offlineCluster) []rpc.Reply {
 	return []rpc.Reply{
 		losscheck.Describe.Reply(func(keys []raftstate.Key) (losscheck.Description, error) {
 			peers := f.affectedPeers(keys)[r.opened.StoreID]

@@ -53,18 +53,19 @@ type Options struct {
 type Participant struct {
 	rpc.Client
 	agent.Prepared
-	// guardProblems are set by guardRows. The store's own answers lack them, so update adds them to
-	// each new result.
-	guardProblems []problem.Record
+	// lossCheckProblems are set by findLostRows. The store's own answers lack them, so update adds
+	// them to each new result.
+	lossCheckProblems []problem.Record
 	// plan and packPlan are set by driver.sealPlan, for sendPlan. They are nil without a plan.
 	plan     *plan.Plan
 	packPlan func() (*rpc.Shared[agent.PackedPlan], error)
 }
 
-// addGuardProblems adds the problems of the guard to those that the store has found itself.
-func (m *Participant) addGuardProblems() {
-	m.Problems = problem.Merge(m.Problems, m.guardProblems)
-	m.Result.Problems = problem.Merge(m.Result.Problems, m.guardProblems)
+// addLossCheckProblems adds the problems of the loss check to those that the store has found
+// itself.
+func (m *Participant) addLossCheckProblems() {
+	m.Problems = problem.Merge(m.Problems, m.lossCheckProblems)
+	m.Result.Problems = problem.Merge(m.Result.Problems, m.lossCheckProblems)
 }
 
 // update takes a newer result from the store. It overwrites *m.Result in place, because the callers
@@ -75,11 +76,11 @@ func (m *Participant) update(r *agent.Result) {
 		*m.Result = *r
 	}
 	m.Result.Preview = m.Preview
-	m.addGuardProblems()
+	m.addLossCheckProblems()
 }
 
-// Planner plans the change of one or more stores, and lets the guard judge it. It writes nothing.
-// It may change the options, if an interrupted repair continues.
+// Planner plans the change of one or more stores, and lets the loss check judge it. It writes
+// nothing. It may change the options, if an interrupted repair continues.
 type Planner func(context.Context, *Options) ([]*Participant, error)
 
 // Run changes stores. It is the only way to do so:
@@ -259,7 +260,7 @@ func (m *Participant) fence(ctx context.Context, force map[string]bool) error {
 	if err := m.sendPlan(ctx); err != nil {
 		return err
 	}
-	err := agent.Fence.Do(ctx, m, agent.Consent{Force: force, Guarded: m.guardProblems})
+	err := agent.Fence.Do(ctx, m, agent.Consent{Force: force, LostRows: m.lossCheckProblems})
 	m.Begun = m.Begun || err == nil || errors.Is(err, errs.ErrPartial) || transport.Unreachable(err)
 	return err
 }

@@ -74,8 +74,8 @@ func whileRunning(o ClusterOptions) ClusterOptions {
 	return o
 }
 
-// previewRunning makes the plan, and the previews of its rewind. It skips the guard, which needs
-// replicas of one moment. Only the previews have a time limit: GC may pass T meanwhile.
+// previewRunning makes the plan, and the previews of its rewind. It skips the loss check, which
+// needs replicas of one moment. Only the previews have a time limit: GC may pass T meanwhile.
 func (d *driver) previewRunning(ctx context.Context) error {
 	limited := d.options.Silent
 	d.options.Silent = &Silent{Patience: math.MaxInt64}

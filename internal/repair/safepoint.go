@@ -7,8 +7,8 @@ import (
 )
 
 // Each store runs GC by itself, so healthy replicas can differ below the GC safe point. The
-// examination and the guard must therefore know how far GC may have gone. The operator can state
-// the safe point. PD knows it, too, but PD's directory may be older than the stores.
+// examination and the loss check must therefore know how far GC may have gone. The operator can
+// state the safe point. PD knows it, too, but PD's directory may be older than the stores.
 
 const (
 	// With unknownSafePoint, the comparison also looks at old versions that GC could delete.
@@ -55,10 +55,10 @@ func (d *driver) safePointClock() (last mvcc.TS) {
 	return last
 }
 
-// guardSafePoint returns the time up to which GC may have deleted versions.
+// lossCheckSafePoint returns the time up to which GC may have deleted versions.
 // stated are the operator's options. If PD's directory is older than a store, GC may have
 // gone on since. Then the time is known only if the operator has stated it.
-func guardSafePoint(p *plan.Plan, stated plan.Options, pd []*report.PDReport) mvcc.TS {
+func lossCheckSafePoint(p *plan.Plan, stated plan.Options, pd []*report.PDReport) mvcc.TS {
 	if p.HasOldPD() && !operatorStatesSafePoint(stated) {
 		return unknownSafePoint
 	}

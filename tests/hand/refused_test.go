@@ -16,8 +16,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// The guard, the replica sums, the join of rows and the offline apply all count a write in the log
-// exactly if TiKV applies it.
+// The loss check, the replica sums, the join of rows and the offline apply all count a write in the
+// log exactly if TiKV applies it.
 func TestRefusedWritesCountNowhere(t *testing.T) {
 	const dir, user = "/data", "t\x80\x00\x00\x00\x00\x00\x00\x01_r1"
 	row := version(user, "new", 1<<60, 1<<60+1)
@@ -74,12 +74,12 @@ func TestRefusedWritesCountNowhere(t *testing.T) {
 			r, last := regionOf(t, s, a.region.ID), a.next-1
 			key := mvcc.LockKey([]byte(user))
 			spans := []keyrange.Span{rowrestore.SpanOf(key, key)}
-			counts := map[string]bool{"guard": false}
+			counts := map[string]bool{"loss check": false}
 
 			q := report.RowQuery{Until: mvcc.MaxTS, Ranges: []report.RowRange{{Span: spans[0],
 				RegionID: r.ID, Applied: r.Apply.AppliedIndex, Last: last}}}
 			must(t, losscheck.Local{Store: s}.Rows(t.Context(), q, func(report.Row) error {
-				counts["guard"] = true
+				counts["loss check"] = true
 				return nil
 			}))
 			sum := func(index uint64) replicastate.Fingerprint {

@@ -61,8 +61,8 @@ func TestRepairReadsOnce(t *testing.T) {
 		more map[string]float64 // bounds that differ from the usual ones
 	}{
 		{"nothing", nil, nil},
-		// The damaged SST is searched and written again. Its region has all old rows. The guard
-		// compares their values on all stores, and the examination reads what was written.
+		// The damaged SST is searched and written again. Its region has all old rows. The loss
+		// check compares their values on all stores, and the examination reads what was written.
 		{"old values", cuts(flip(values[1], .5)), map[string]float64{"values": 3.3}},
 		// The examination reads the replica again, because one of its files was rewritten.
 		{"new rows", cuts(flip("/store1/db/000024.sst", .4)), map[string]float64{"values": 1.5}},

@@ -81,8 +81,8 @@ const forceFlag = "--force=not-rewound"
 
 func (o *operator) enter() (a answer, status int, said string) {
 	out, said, status := o.reenter(append(o.amountFlags(), o.flags...)...)
-	isGuarded := status == 1 && strings.Contains(said, forceFlag)
-	if err := json.Unmarshal(out, &a); (err != nil || status > 1) && !isGuarded {
+	isRefused := status == 1 && strings.Contains(said, forceFlag)
+	if err := json.Unmarshal(out, &a); (err != nil || status > 1) && !isRefused {
 		o.fail("reenter fails", "status %d: %s", status, said)
 	}
 	return a, status, said
@@ -91,16 +91,16 @@ func (o *operator) enter() (a answer, status int, said string) {
 // judgeUnrewound runs reenter on a server that has the history.
 func (r *run) judgeUnrewound() {
 	// reenter promises to notice such a server only if it could enter a change twice.
-	isGuarded := false
+	isRefused := false
 	for _, e := range r.history {
 		r.check(r.db.replay(e))
 		for _, uid := range e.changedRows() {
 			was, is := e.before[uid], e.after[uid]
-			isGuarded = isGuarded || was == nil && e.schema.named(is.table).isKeyless() ||
+			isRefused = isRefused || was == nil && e.schema.named(is.table).isKeyless() ||
 				was != nil && is != nil && was.values["n"] != is.values["n"]
 		}
 	}
-	if want := r.db.read(); isGuarded {
+	if want := r.db.read(); isRefused {
 		r.tell("-- the server has this history")
 		r.newOperator().enter()
 		r.wantRows("entered twice", want)

@@ -81,17 +81,18 @@ func describeRaise(s restart.Step) restart.Step {
 	return s
 }
 
-// Guard puts the command status before each line that can delete or start a lost disk. status
-// fails if such a disk is back. spell adds the flags that reach the hosts to a command.
-func Guard(steps []restart.Step, status hint.Message, spell hint.Speller) (all []restart.Step) {
+// PrefixStatus puts the command status before each line that can delete or start a lost disk.
+// status fails if such a disk is back. spell adds the flags that reach the hosts to a command.
+func PrefixStatus(steps []restart.Step, status hint.Message,
+	spell hint.Speller) (all []restart.Step) {
 	all = []restart.Step{}
 	for _, s := range steps {
 		if s.Run != nil {
 			s.Run = spell(s.Run)
 		}
 		if s.Kind == restart.KindForget || s.Kind == restart.KindScaleOut {
-			guard := spell(status).String() + " && "
-			s.Commands = []string{guard + strings.Join(s.Commands, " && ")}
+			prefix := spell(status).String() + " && "
+			s.Commands = []string{prefix + strings.Join(s.Commands, " && ")}
 		}
 		all = append(all, s)
 		if s.Kind == restart.KindForget {

@@ -21,8 +21,8 @@ import (
 //   - --without has the nodes of a deployment that recover must not open. They are silent or empty
 //     (Gone.Without), or check has found their directories unusable.
 
-// safeguards ends the reason of a repair.
-const safeguards = "The command asks for confirmation, and you can undo it until TiKV starts"
+// reassurance ends the reason of a repair.
+const reassurance = "The command asks for confirmation, and you can undo it until TiKV starts"
 
 // ifLost is the condition of an action that gives up the missing servers.
 const ifLost = "ONLY if they are permanently lost, "
@@ -31,7 +31,7 @@ const ifLost = "ONLY if they are permanently lost, "
 func (c *recommender) nextRecover() NextAction {
 	r := c.recovery
 	bringBack := hint.Join(c.adviseBeforeGivingUp(), c.adviseRaft())
-	next := do(Recover, r.Purpose()+". "+safeguards, c.commandOf(r.Choice))
+	next := do(Recover, r.Purpose()+". "+reassurance, c.commandOf(r.Choice))
 	if bringBack != nil {
 		next.Reason = hint.Words(ifLost + r.Purpose())
 	}

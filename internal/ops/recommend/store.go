@@ -153,7 +153,7 @@ func (c *recommender) nextMend(m *mendCommand) NextAction {
 			"if the raft directory still exists, mount it, or specify it with --raft-dir, and "+
 				"check again. Continue ONLY if it is permanently lost"), conditions)
 	}
-	return do(RepairStore, instruction+". "+safeguards, c.command("mend", flags, c.StoreDirs)).
+	return do(RepairStore, instruction+". "+reassurance, c.command("mend", flags, c.StoreDirs)).
 		given(c.adviseLookIn(), conditions, adviseRefusals(m.DryRun))
 }
 

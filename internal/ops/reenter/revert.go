@@ -20,14 +20,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// The guard is a table of the sink with each rewind that was reverted. A second run would delete
-// the rows that were entered again. TiCDC's own database exists only in sinks, and TiCDC 8.1 and
-// later replicate no statement about it.
+// The revert log is a table of the sink with each rewind that was reverted. A second run would
+// delete the rows that were entered again. TiCDC's own database exists only in sinks, and TiCDC 8.1
+// and later replicate no statement about it.
 const (
-	guardDatabase, guardName = "tidb_cdc", "tikv_repair_reverted"
-	guard                    = guardDatabase + "." + guardName
-	// scriptGuard is that of reenter.py of earlier releases. It has the SHA-256 of entire files.
-	scriptGuard = "tikv_repair.reverted"
+	revertLogDatabase, revertLogName = "tidb_cdc", "tikv_repair_reverted"
+	revertLog                        = revertLogDatabase + "." + revertLogName
+	// scriptRevertLog is that of reenter.py of earlier releases. It has the SHA-256 of entire
+	// files.
+	scriptRevertLog = "tikv_repair.reverted"
 )
 
 // RevertOptions describe the changefeed of a sink.
@@ -130,7 +131,7 @@ func (r *reverter) revert(ctx context.Context) (err error) {
 	if r.catalog, err = newCatalog(s, r.Zone); err != nil {
 		return err
 	}
-	if r.result.WasRevertedBefore, err = r.isGuarded(); err != nil {
+	if r.result.WasRevertedBefore, err = r.isInRevertLog(); err != nil {
 		return err
 	}
 	tables, err := r.findTables()
@@ -138,7 +139,7 @@ func (r *reverter) revert(ctx context.Context) (err error) {
 		return err
 	}
 	if r.result.WasRevertedBefore {
-		tables = nil // but the script's record must move to the guard
+		tables = nil // but the script's record must move to the revert log
 	} else if err := r.checkNotEntered(); err != nil || len(tables) == 0 {
 		return err
 	}
@@ -177,7 +178,7 @@ func (r *reverter) readFile() error {
 			l.isSchemaStep()
 		hasKeyspace = hasKeyspace || l.keyspace != ""
 		// TiCDC does not replicate these databases: those of a sink have its own rows.
-		if l.kind != mvcc.KeyRow || l.isIn("mysql", "sys", guardDatabase) {
+		if l.kind != mvcc.KeyRow || l.isIn("mysql", "sys", revertLogDatabase) {
 			return nil
 		}
 		isUnsorted = isUnsorted || l.key < last.key || l.key == last.key && l.commit >= last.commit
@@ -209,12 +210,13 @@ func (r *reverter) readFile() error {
 	return nil
 }
 
-func (r *reverter) isGuarded() (bool, error) {
-	found, err := r.catalog.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", guard, r.rewindSum)
+func (r *reverter) isInRevertLog() (bool, error) {
+	found, err := r.catalog.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", revertLog, r.rewindSum)
 	if err != nil || found {
 		return found, err
 	}
-	found, err = r.catalog.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", scriptGuard, r.fileSum)
+	found, err = r.catalog.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", scriptRevertLog,
+		r.fileSum)
 	return found, unlessDenied(err)
 }
 
@@ -276,7 +278,7 @@ func (r *reverter) findTables() (tables []*table, _ error) {
 			sinksRunbook, hint.FlagArgs(flags...))}
 }
 
-// write reverts the tables, and records that in the guard.
+// write reverts the tables, and records that in the revert log.
 func (r *reverter) write(tables []*table) error {
 	s := r.catalog.session
 	if r.DryRun {
@@ -285,11 +287,12 @@ func (r *reverter) write(tables []*table) error {
 		}
 		return r.revertTables(tables) // closing the session rolls back
 	}
-	if err := s.createTable(guardDatabase, guardName, "sha256 CHAR(64) PRIMARY KEY"); err != nil {
+	if err := s.createTable(revertLogDatabase, revertLogName,
+		"sha256 CHAR(64) PRIMARY KEY"); err != nil {
 		return err
 	}
 	written, err := s.exec(fmt.Sprintf("%s; INSERT IGNORE INTO %s VALUES ('%s')", beginPessimistic,
-		guard, r.rewindSum))
+		revertLog, r.rewindSum))
 	if err != nil {
 		return err
 	}

@@ -28,7 +28,7 @@ func (s testServer) revert(o RevertOptions) bool {
 	return r.WasRevertedBefore
 }
 
-func TestGuardOutlivesTheJournal(t *testing.T) {
+func TestRevertLogOutlivesTheJournal(t *testing.T) {
 	s, o := startSink(t)
 	o.DryRun = true
 	s.revert(o)
@@ -49,7 +49,7 @@ func TestGuardOutlivesTheJournal(t *testing.T) {
 	s.want(bankSummary, bankAtEnd)
 }
 
-func TestGuardOfTheScriptIsHonouredAndMoved(t *testing.T) {
+func TestRevertLogOfTheScriptIsHonouredAndMoved(t *testing.T) {
 	s, o := startSink(t)
 	content, err := os.ReadFile(o.File)
 	check(t, err)
@@ -113,7 +113,7 @@ func TestRevertRefusesTheClusterAndMissingTables(t *testing.T) {
 	s.revert(o)
 	s.want("SELECT MIN(balance) FROM accounts", "1000.00")
 
-	o.IgnoredTables = nil // the guard does not make the skipped table a reverted one
+	o.IgnoredTables = nil // the revert log does not make the skipped table a reverted one
 	_, err = Revert(t.Context(), o)
 	wantError(t, err, "no table shop.orders")
 }

@@ -39,7 +39,7 @@ func TestStoreTables(t *testing.T) {
 	s.query("DROP DATABASE tikv_repair")
 	s.revert(RevertOptions{Options: o.Options})
 	s.enter(o, 5, 0, 0)
-	dump("reenter-sink.sql", guardDatabase)
+	dump("reenter-sink.sql", revertLogDatabase)
 }
 
 // The tables that a release has left on a server keep its transactions from being written twice.

@@ -43,7 +43,7 @@ const (
 // problemsByFollowUp has each problem that can refuse a command until --force accepts it.
 var problemsByFollowUp = map[FollowUp][]problem.Problem{
 	Nothing: {
-		// These two only guard against a mistyped recovery point.
+		// These two only protect against a mistyped recovery point.
 		new(problem.MostRowsLost), new(problem.NothingLeft),
 		// resume raises PD's timestamps, and enables the servers.
 		new(problem.PDBehindStore), new(problem.RunningServers),

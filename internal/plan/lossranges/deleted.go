@@ -13,23 +13,23 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// After a plan is made, the guard may find rows that the plan deletes, and that no kept replica
-// has. This file adds these rows to the loss statement, and to the verdict on transactions.
+// After a plan is made, the loss check may find rows that the plan deletes, and that no kept
+// replica has. This file adds these rows to the loss statement, and to the verdict on transactions.
 
-// AddDeleted adds rows that the guard has found on one store to a plan. It leaves the original
-// statement and verdict alone, and stores amended copies in p.Guarded and p.GuardedConsistency.
-// Plan.Loss and Plan.Verdict return these. They are not in the plan file, so the plan keeps its
-// hash.
+// AddDeleted adds rows that the loss check has found on one store to a plan. It leaves the original
+// statement and verdict alone, and stores amended copies in p.CheckedLosses and
+// p.CheckedConsistency. Plan.Loss and Plan.Verdict return these. They are not in the plan file, so
+// the plan keeps its hash.
 //
 // Several stores may report the same rows. To count them once, each call makes the statement anew
 // from all of p.Deleted.
 func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
 	p.Deleted = append(p.Deleted, d)
 	if p.Losses != nil {
-		p.Guarded = withDeleted(p.Losses, p.Deleted)
+		p.CheckedLosses = withDeleted(p.Losses, p.Deleted)
 	}
 	if c := p.Verdict(); c != nil {
-		p.GuardedConsistency = withGivenUp(*c, d)
+		p.CheckedConsistency = withGivenUp(*c, d)
 	}
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The guard searches for rows that a plan would delete, and that no other replica has. This file
-// has the answers of a store to its RowQuery. The guard first compares the RowDigests of two
-// replicas. If these do not decide, it asks for each Row.
+// The loss check searches for rows that a plan would delete, and that no other replica has. This
+// file has the answers of a store to its RowQuery. The loss check first compares the RowDigests of
+// two replicas. If these do not decide, it asks for each Row.
 
 // RowDigest describes consecutive rows of one replica in two ways. Its hash shows whether another
 // replica has the same rows. Its counts say what is lost if no other replica has any of them.
@@ -23,7 +23,7 @@ type RowDigest struct {
 	Hash  replicastate.Fingerprint `json:"hash,omitzero"` // zero: there are no rows
 
 	// The next three fields are the worst case. The store counts as if no other replica had any of
-	// these rows. If that turns out to be true, the guard need not fetch the rows.
+	// these rows. If that turns out to be true, the loss check need not fetch the rows.
 	RowCounts
 	Locks int `json:"locks,omitempty"`
 	// FirstMissed is the key of the first row that this worst case would lose.

@@ -5,25 +5,25 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// The guard searches for rows that a plan would delete, and that no other replica has. This file
-// has its questions to the stores.
+// The loss check searches for rows that a plan would delete, and that no other replica has. This
+// file has its questions to the stores.
 //
-// Suppose that a plan deletes a replica on store 1, and keeps the one on store 2. The guard sends
-// both stores a RowQuery for these keys. They answer with RowDigests, each a hash of many rows. If
-// the hashes are equal, nothing is lost. If the digests do not decide, the guard asks for each Row
-// with its timestamps, and compares the rows one by one.
+// Suppose that a plan deletes a replica on store 1, and keeps the one on store 2. The loss check
+// sends both stores a RowQuery for these keys. They answer with RowDigests, each a hash of many
+// rows. If the hashes are equal, nothing is lost. If the digests do not decide, the loss check asks
+// for each Row with its timestamps, and compares the rows one by one.
 
 // The kinds of questions that the driver of a repair asks once it has a plan. A store answers as if
 // it had carried out its part. Only package agent knows their arguments and
 // answers.
 const (
-	AskDigests  = "digests"  // the digests of its rows, for the guard
-	AskVersions = "versions" // the keys and timestamps of its rows, for the guard
+	AskDigests  = "digests"  // the digests of its rows, for the loss check
+	AskVersions = "versions" // the keys and timestamps of its rows, for the loss check
 	AskPreview  = "preview"  // the preview of its rewind
 )
 
-// OfGuard tells whether the guard asks the question.
-func (q Request) OfGuard() bool { return q.Kind == AskDigests || q.Kind == AskVersions }
+// IsOfLossCheck tells whether the loss check asks the question.
+func (q Request) IsOfLossCheck() bool { return q.Kind == AskDigests || q.Kind == AskVersions }
 
 // RowQuery selects rows of one store.
 type RowQuery struct {
@@ -32,11 +32,11 @@ type RowQuery struct {
 	// Until. Until is the T of a rewind, or else mvcc.MaxTS.
 	SafePoint mvcc.TS `json:"safe_point"`
 	Until     mvcc.TS `json:"until_ts"`
-	// Primaries is set if the guard reads primary keys to learn whether their transactions have
-	// committed. Write records and prewrites of type Lock then count too, although they change no
-	// row.
+	// Primaries is set if the loss check reads primary keys to learn whether their transactions
+	// have committed. Write records and prewrites of type Lock then count too, although they change
+	// no row.
 	Primaries bool `json:"primaries,omitempty"`
-	// Strays asks only for rows outside of the regions of the store. The guard sends the same
+	// Strays asks only for rows outside of the regions of the store. The loss check sends the same
 	// Ranges to all stores, and each store skips those that begin in one of its live replicas.
 	Strays bool       `json:"strays,omitempty"`
 	Ranges []RowRange `json:"ranges"`
@@ -66,7 +66,7 @@ type RowRange struct {
 	History bool `json:"history,omitempty"`
 
 	// Erased selects another source than the store's view. A join, or the creation of an empty
-	// region, deletes rows from the view before the guard runs. The store remembers these rows by
-	// region (losscheck.Erased), and answers with those of RegionID.
+	// region, deletes rows from the view before the loss check runs. The store remembers these rows
+	// by region (losscheck.Erased), and answers with those of RegionID.
 	Erased bool `json:"erased,omitempty"`
 }

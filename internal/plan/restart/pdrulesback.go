@@ -38,7 +38,7 @@ type Relaxation struct {
 	Majority    bool     `json:"majority,omitempty"`
 	// KeepsVoters: only the places of the replicas have changed.
 	KeepsVoters bool `json:"keeps_voters,omitempty"`
-	// request reverts the change without a guard. It is not stored.
+	// request reverts the change without a condition. It is not stored.
 	request pdstate.Request
 }
 

@@ -7,7 +7,7 @@
 //	earlier.go  is there an earlier run of the same command?
 //	open.go     open the store, give it lost records back, look for damage
 //	report.go   report to the planner, and answer its questions
-//	prepare.go  plan the store's part; then the guard reads the result, and the preview counts it
+//	prepare.go  plan the store's part, for the loss check and the preview
 //	write.go    fence, write, verify, release
 //
 // An error says in which state it leaves the store. result.go has the result of every repair,

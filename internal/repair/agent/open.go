@@ -177,8 +177,8 @@ func (a *agent) open(ctx context.Context, j Job) (*Opened, error) {
 	}
 	a.opened, a.logs = s, collect.NewLogCache(j.Memory)
 	if j.OnlyAnswers {
-		// A mend repairs another store. Let the guard look up rows in this one.
-		a.local.Attach(guarded(s.Store, j.Now))
+		// A mend repairs another store. Let the loss check look up rows in this one.
+		a.local.Attach(lossCheckLocal(s.Store, j.Now))
 	} else if j.Mend != nil && s.IdentLost {
 		// Take the ids that the operator has stated, or the only store id that fits the regions.
 		if s.possible, err = identifyAsTold(s.Store, j); err != nil {

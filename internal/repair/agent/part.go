@@ -39,7 +39,7 @@ type storeChange struct {
 	//   - the opened Store, and the Change of its files
 	//   - the Problems that refuse the repair, and the Result for the operator
 	//   - the backup (Tx), and the callbacks Record and Verify
-	//   - erased, in which the actions note deleted rows for the guard
+	//   - erased, in which the actions note deleted rows for the loss check
 	Part
 	// plan is the plan of the cluster, perhaps only its Part for this store. storePlan has the
 	// store's actions. TakePlan replaces both when the previews have amended the plan.

@@ -65,7 +65,7 @@ func (sc *storeChange) planAction(ctx context.Context, act *plan.Action) (*Regio
 		if err != nil {
 			return nil, err
 		}
-		// Tell the guard which rows the join has deleted from the view.
+		// Tell the loss check which rows the join has deleted from the view.
 		sc.erased[act.RegionID] = losscheck.Erased{ByJoin: joined.GivenUp}
 		line.After += fmt.Sprintf("; %s from %s", humanize.Plural(joined.Added, "record",
 			"records"),
@@ -77,7 +77,7 @@ func (sc *storeChange) planAction(ctx context.Context, act *plan.Action) (*Regio
 		return line, sc.writeTombstone(act, r, line)
 	}
 	// A region that begins empty deletes the rows in its range. They are counted first, because the
-	// guard cannot read them from the view afterwards.
+	// loss check cannot read them from the view afterwards.
 	if act.DeleteData {
 		n := act.New.Region
 		held, err := losscheck.Held(ctx, sc.Store, keyrange.Span{Start: n.StartKey, End: n.EndKey})

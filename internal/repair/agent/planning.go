@@ -10,7 +10,7 @@ import (
 type Planning struct{ w *writer }
 
 // Begin connects part to a data directory. local then answers the calls that write the part, such
-// as Fence and Commit, and those of the guard. Begin also prints the warnings about the store.
+// as Fence and Commit, and those of the loss check. Begin also prints the warnings about the store.
 //
 // part.Store must be open. The caller fills in the change afterwards, and then calls Prepared.
 func Begin(local *rpc.Local, part *Part, o *Options) Planning {

@@ -103,7 +103,7 @@ func (p *Prepared) Locate(h rpc.Host) {
 }
 
 // Prepare makes the store's changes of regions in its view, or continues an interrupted run.
-// Afterwards, the guard and the checks of a rewind (package tsbounds) can ask the store about
+// Afterwards, the loss check and the checks of a rewind (package tsbounds) can ask the store about
 // its data. They see the data with these changes.
 var Prepare = rpc.New("store/prepare", (*agent).prepare).Checked(hasResult)
 
@@ -157,7 +157,7 @@ func (a *agent) mustStayFenced(args Preparation) bool {
 	return a.options.Command == CommandApply && (changedStoreCount > 1 || changesOnlyAnother)
 }
 
-// attachReaders makes a store answer the guard, MakePreview, and the packages compare and
+// attachReaders makes a store answer the loss check, MakePreview, and the packages compare and
 // deletedrows. The answers describe the data as the change leaves them.
 func (w *writer) attachReaders(local *rpc.Local, change *storeChange) {
 	w.setPart(local, &change.Part)

@@ -33,13 +33,13 @@ type questionForm struct {
 	reason string
 }
 
-const forGuard = "the replicas that stay must have the rows of those that the plan deletes"
+const forLossCheck = "the replicas that stay must have the rows of those that the plan deletes"
 
 // namedForms are the calls whose kind is not their name. Plan files and answers store these forms,
 // so they must not change. All other calls use newForm.
 var namedForms = []questionForm{
-	{losscheck.Digests.Name(), report.AskDigests, "query", forGuard},
-	{losscheck.Rows.Name(), report.AskVersions, "query", forGuard},
+	{losscheck.Digests.Name(), report.AskDigests, "query", forLossCheck},
+	{losscheck.Rows.Name(), report.AskVersions, "query", forLossCheck},
 	{MakePreview.Name(), report.AskPreview, "", "the rewind deletes rows"},
 }
 
@@ -63,8 +63,8 @@ type Poser struct {
 
 	// rewindHash caches hashRewindInput(Plan).
 	rewindHash replicastate.Fingerprint
-	// straysQuestion is the guard's question about rows outside of live replicas. All stores get
-	// the same question, so Pose builds it once.
+	// straysQuestion is the loss check's question about rows outside of live replicas. All stores
+	// get the same question, so Pose builds it once.
 	straysQuestion *report.Request
 }
 
@@ -106,11 +106,11 @@ func (p *Poser) Pose(store uint64, name string, arg any) (q report.Request, err 
 // The nesting of the lists is hashed too. With another nesting, existing answers would not match.
 func (p *Poser) hashQuestion(part *plan.StorePlan, form questionForm,
 	arg any) (replicastate.Fingerprint, error) {
-	_, fromGuard := arg.(report.RowQuery)
+	_, fromLossCheck := arg.(report.RowQuery)
 	switch {
 	case asksForStrays(arg): // goes to all stores alike, so it depends on all parts
 		return fingerprint([]any{p.Plan.Stores, arg})
-	case fromGuard: // does not depend on the rewind
+	case fromLossCheck: // does not depend on the rewind
 		parts := []any{part}
 		return fingerprint([]any{parts, arg})
 	case form.argumentField == "":

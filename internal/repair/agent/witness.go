@@ -13,14 +13,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// A witness is a store that shows the guard its rows, while a command changes another store. TiKV
-// may be running on it. Its rows count only if it can serve them, so a damaged or fenced store is
-// no witness.
+// A witness is a store that shows the loss check its rows, while a command changes another store.
+// TiKV may be running on it. Its rows count only if it can serve them, so a damaged or fenced store
+// is no witness.
 
 // Witness identifies an opened witness.
 type Witness struct{ ClusterID, StoreID uint64 }
 
-// OpenWitness makes a store answer the questions of the guard, until Close.
+// OpenWitness makes a store answer the questions of the loss check, until Close.
 var OpenWitness = rpc.New("store/open-witness", (*agent).openWitness)
 
 func (a *agent) openWitness(ctx context.Context, _ rpc.Empty) (Witness, error) {
@@ -44,7 +44,7 @@ func (a *agent) openWitness(ctx context.Context, _ rpc.Empty) (Witness, error) {
 	if s.Layout.HasPanicMark {
 		return Witness{}, errors.New(engine.PanicMark + " keeps TiKV from starting there")
 	}
-	g := guarded(s, time.Now())
+	g := lossCheckLocal(s, time.Now())
 	if !runs {
 		g.IsStuck = func(r scan.Region) (bool, error) {
 			why, err := commit.CannotGoOn(s, r, s.Met)

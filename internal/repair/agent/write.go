@@ -56,7 +56,8 @@ type Part struct {
 	kept       keptrows.Plan
 	entryBytes int64
 	copiesRows bool
-	// erased tells the guard which rows planAction has already deleted from the view, by region.
+	// erased tells the loss check which rows planAction has already deleted from the view, by
+	// region.
 	erased map[uint64]losscheck.Erased
 	// work and workAfter are for the progress display. They estimate the work of the change, and
 	// the share of it that is left after Commit.
@@ -137,8 +138,8 @@ func (w *writer) checkSpace(ctx context.Context, keepsRows bool) (_ rpc.Empty, e
 // Consent is the argument of Fence.
 type Consent struct {
 	Force map[string]bool // accepted problems
-	// Guarded are the problems that the guard has found in this store.
-	Guarded []problem.Record
+	// LostRows are the problems that the loss check has found in this store.
+	LostRows []problem.Record
 }
 
 // Fence makes the backup with the record of the repair. From then on, TiKV does not start.
@@ -146,7 +147,7 @@ var Fence = rpc.New("store/fence", (*writer).fence)
 
 func (w *writer) fence(ctx context.Context, c Consent) (rpc.Empty, error) {
 	r := w.part.Result
-	r.Problems = problem.Merge(r.Problems, c.Guarded)
+	r.Problems = problem.Merge(r.Problems, c.LostRows)
 	return rpc.Empty{}, w.explainStop(w.part.fence(w.options, c.Force, rpc.SayOf(ctx)))
 }
 

@@ -129,8 +129,8 @@ func TestOnlyLiveRegionsNameTables(t *testing.T) {
 	}
 }
 
-// The guard takes a missing table for a dropped one, unless the report says that it has skipped a
-// row.
+// The loss check takes a missing table for a dropped one, unless the report says that it has
+// skipped a row.
 func TestDamagedSchemaIsPartial(t *testing.T) {
 	const database, table = `{"id":2,"db_name":{"O":"d"}}`, `{"id":7,"name":{"O":"t"}}`
 	for _, c := range []struct {

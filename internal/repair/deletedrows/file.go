@@ -122,7 +122,7 @@ func (f *File) Save() (path string, err error) {
 			return fsys.SyncDir(f.FS, f.FS.PathDir(path))
 		}
 		write := func(w io.Writer) error {
-			return f.writeTo(&spaceGuard{Writer: w, file: f, dir: f.FS.PathDir(path), room: f.Size})
+			return f.writeTo(&spaceCheck{Writer: w, file: f, dir: f.FS.PathDir(path), room: f.Size})
 		}
 		err := fsys.WriteNewOutput(directFS{f.FS}, progress.Unrefused(f.FS), path, write)
 		if err != nil {

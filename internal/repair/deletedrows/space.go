@@ -36,15 +36,15 @@ func (f *File) checkSpace(dir string, more int64) error {
 		Advice: hint.Words("specify a file on another disk with " + f.flag())}
 }
 
-// spaceGuard is a writer that checks the free space again once the file exceeds its estimate.
-type spaceGuard struct {
+// spaceCheck is a writer that checks the free space again once the file exceeds its estimate.
+type spaceCheck struct {
 	io.Writer
 	file *File
 	dir  string
 	room int64 // how many more bytes the last check has allowed
 }
 
-func (g *spaceGuard) Write(b []byte) (int, error) {
+func (g *spaceCheck) Write(b []byte) (int, error) {
 	if g.room -= int64(len(b)); g.room < 0 {
 		if err := g.file.checkSpace(g.dir, int64(len(b))+checkEvery); err != nil {
 			return 0, err

@@ -51,8 +51,8 @@ type Repair struct {
 	// must not have assumed a later safe point than SafePoint.
 	Equal map[uint64]plan.EqualReplicas
 	// Outvoted are the keys at which an examination has decided against the records of a store, by
-	// store id. The guard holds no vote of its own: any other value that differs may be the right
-	// one.
+	// store id. The loss check holds no vote of its own: any other value that differs may be the
+	// right one.
 	Outvoted map[uint64][]keyrange.Span
 	// Quick skips the replicas that stay as learners, and catch up from their leader's log.
 	Quick bool
@@ -117,7 +117,8 @@ func Check(ctx context.Context, r Repair) (map[uint64][]problem.Problem, error) 
 // checker is the state of one call of Check. newChecker sets all fields but the last two.
 type checker struct {
 	Repair
-	// members are the stores that the guard can read, sorted by id. memberByID finds them by id.
+	// members are the stores that the loss check can read, sorted by id. memberByID finds them by
+	// id.
 	members    []*member
 	memberByID map[uint64]*member
 	actions    map[uint64][]plan.Action // of all stores, members or not
@@ -145,7 +146,7 @@ type checker struct {
 // subject is a region (store is 0), a store (region is 0), or a replica.
 type subject struct{ store, region uint64 }
 
-// member is a store with what the guard has found there.
+// member is a store with what the loss check has found there.
 type member struct {
 	Member
 	Description
@@ -160,7 +161,7 @@ type member struct {
 	// recordLosses puts the missing rows of the store into one of three drafts.
 	newLoss     problemDraft // lost for certain
 	knownLoss   problemDraft // lost for certain, and the operator knows
-	notCompared problemDraft // perhaps still on a store that the guard cannot read
+	notCompared problemDraft // perhaps still on a store that the loss check cannot read
 }
 
 func newChecker(ctx context.Context, r Repair) (*checker, error) {

@@ -64,8 +64,8 @@ func rowsIn(t testing.TB, r raftstate.Region, s *scan.Store) map[string]string {
 	return out
 }
 
-// judge runs the guard on a plan for opened stores. It returns the rows that are deleted, and those
-// that it could not compare.
+// judge runs the loss check on a plan for opened stores. It returns the rows that are deleted, and
+// those that it could not compare.
 func judge(t testing.TB, p *plan.Plan, safePoint mvcc.TS, stores ...*scan.Store) (deleted,
 	unseen int64) {
 	t.Helper()
@@ -95,7 +95,7 @@ func judgeRepair(t testing.TB, r losscheck.Repair, stores ...*scan.Store) (delet
 	return deleted, unseen
 }
 
-// The guard catches plans that a faulty planner could make.
+// The loss check catches plans that a faulty planner could make.
 func TestFaultyPlans(t *testing.T) {
 	t.Parallel()
 	ahead, behind := stores(t)

@@ -15,8 +15,8 @@ import (
 // is missing; see row.go. excuses.go then decides which of these rows are a loss.
 
 // comparison compares the rows that one store loses in a span with those of the keepers: the
-// replicas that serve the span after the repair. guard.comparisons sets the first group of fields.
-// The second group is set only if the store has rows in the span.
+// replicas that serve the span after the repair. checker.comparisons sets the first group of
+// fields. The second group is set only if the store has rows in the span.
 type comparison struct {
 	span keyrange.Span
 	// from is the store that loses the rows.
@@ -31,7 +31,7 @@ type comparison struct {
 	// the repair empties the replica, or joins it with others.
 	keepsReplica bool
 
-	// keepers are the serving replicas that the guard can read. beginComparison sets them.
+	// keepers are the serving replicas that the loss check can read. beginComparison sets them.
 	keepers []*keeper
 	// bystanders are the readable replicas on other stores that do not serve the span afterwards,
 	// or that lag. Their rows are only evidence. beginComparison sets them.

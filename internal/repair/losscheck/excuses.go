@@ -44,8 +44,8 @@ const (
 //   - maybeCollected (all versions are missing, and old enough for GC): the deleted replica lags,
 //     or the table or index is dropped.
 //   - partlyLost (only an older version or a lock is missing): a keeper continues the deleted
-//     replica, or the table or index is dropped. If unread is true, replicas that the guard cannot
-//     read may have these rows, which excuses them, too.
+//     replica, or the table or index is dropped. If unread is true, replicas that the loss check
+//     cannot read may have these rows, which excuses them, too.
 //   - lost: the table or index is dropped, and the rows are old enough for GC. It may have deleted
 //     only their values so far.
 //   - disputed (a keeper has another record at the same timestamp, without a majority): no excuse.

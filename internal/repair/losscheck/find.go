@@ -10,10 +10,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// This file is the first round of the guard: the stores send digests of the rows that they lose. A
-// comparison c names such a store (c.from) and a span. Most spans have no such rows. The store
-// loses a replica there (c.deleted), or rows inside a replica that it keeps (c.keepsReplica), or
-// stray rows. A rowSet holds the digests that the later rounds must look for on other stores.
+// This file is the first round of the loss check: the stores send digests of the rows that they
+// lose. A comparison c names such a store (c.from) and a span. Most spans have no such rows. The
+// store loses a replica there (c.deleted), or rows inside a replica that it keeps (c.keepsReplica),
+// or stray rows. A rowSet holds the digests that the later rounds must look for on other stores.
 //
 // Each store gets two queries. The first is about its own replicas. The second is about stray rows,
 // which any store can have in a span of which it has no replica. All stores share that query: a
@@ -115,8 +115,8 @@ func (g *checker) beginComparison(c comparison) *comparison {
 }
 
 // findKeepers returns the replicas on which to look for the rows: those that serve the span after
-// the repair, and that the guard can read. There are none to ask if the region begins empty, or if
-// the repair has deleted the rows from a serving replica.
+// the repair, and that the loss check can read. There are none to ask if the region begins empty,
+// or if the repair has deleted the rows from a serving replica.
 func (g *checker) findKeepers(c *comparison) (found []*keeper) {
 	if beginsEmpty(c.serving) || c.keepsReplica {
 		return nil

@@ -22,18 +22,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The guard checks that the rows which a repair deletes from one store still exist on another. This
-// file is the side of one store, and runs beside its data. Describe lists the replicas. Digests
-// returns one hash for each run of consecutive rows, so that the guard can compare stores without
-// fetching their rows. Rows returns the rows themselves, where digests are not enough.
+// The loss check verifies that the rows which a repair deletes from one store still exist on
+// another. This file is the side of one store, and runs beside its data. Describe lists the
+// replicas. Digests returns one hash for each run of consecutive rows, so that the loss check can
+// compare stores without fetching their rows. Rows returns the rows themselves, where digests are
+// not enough.
 //
-// The guard asks for digests in three ways:
+// The loss check asks for digests in three ways:
 //   - Which rows does this store lose? The store divides each range into digests by itself.
 //   - Does this store have the same rows? The range lists Parts, and each part gets one digest.
 //   - Does this store have rows outside of its replicas? The query has Strays set. All stores get
 //     the same ranges, and each skips those in its own live replicas.
 
-// Local answers the guard from an opened store. The repair's changes are in its overlay.
+// Local answers the loss check from an opened store. The repair's changes are in its overlay.
 type Local struct {
 	Store *scan.Store
 	// Now decides which raw pairs have expired.
@@ -50,7 +51,7 @@ type Local struct {
 }
 
 // Erased describes rows that the repair deletes inside the range of a replica that the store keeps.
-// A reader of the view no longer finds these rows, so the repair notes them for the guard.
+// A reader of the view no longer finds these rows, so the repair notes them for the loss check.
 type Erased struct {
 	// ByEmptyRegion counts, by table, the rows that were deleted to create an empty region.
 	ByEmptyRegion []report.Held
@@ -224,8 +225,8 @@ func (l Local) liveSpans() []keyrange.Span {
 	return keyrange.Union(live)
 }
 
-// digester makes digests. A digest is the hash and the counts of consecutive rows. It lets the
-// guard compare stores without fetching the rows.
+// digester makes digests. A digest is the hash and the counts of consecutive rows. It lets the loss
+// check compare stores without fetching the rows.
 type digester struct {
 	safePoint mvcc.TS
 	// raw says whether the current range has RawKV pairs. It is set before each range.
@@ -339,7 +340,7 @@ func (d *digester) add(row *rowWalk) {
 }
 
 // countPossibleLoss counts the loss for the case that no other replica has the row. If that case
-// comes true, the guard need not fetch the rows.
+// comes true, the loss check need not fetch the rows.
 func (d *digester) countPossibleLoss(j *judgement) {
 	if j.worst != kept && d.current.FirstMissed == nil {
 		d.current.FirstMissed = bytes.Clone(j.key)

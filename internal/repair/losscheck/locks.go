@@ -12,9 +12,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// This file is the last round of the guard. A deleted replica may have a lock that the keepers (the
-// replicas that serve afterwards) lack. That is a missing row if the transaction has committed. So
-// the guard looks for the commit record at the primary key, on all stores.
+// This file is the last round of the loss check. A deleted replica may have a lock that the keepers
+// (the replicas that serve afterwards) lack. That is a missing row if the transaction has
+// committed. So the loss check looks for the commit record at the primary key, on all stores.
 
 // decideLocks counts the missing locks of committed transactions as missing rows.
 func (g *checker) decideLocks(ctx context.Context, comparisons []*comparison) error {
@@ -45,7 +45,7 @@ func (g *checker) decideLocks(ctx context.Context, comparisons []*comparison) er
 
 // talliesToDecide returns the tallies whose missing locks matter. It skips a comparison if a keeper
 // has had the same locks, and may have resolved them (hasSuccessor). It also skips one if a replica
-// that the guard cannot read may have the locks.
+// that the loss check cannot read may have the locks.
 func (g *checker) talliesToDecide(comparisons []*comparison) (tallies []*tally) {
 	for _, c := range comparisons {
 		if !c.hasSuccessor() && !g.hasUnreadKeepers(c) {

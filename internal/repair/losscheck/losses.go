@@ -11,13 +11,13 @@ import (
 )
 
 // When all rows are compared, this file chooses the problem under which a missing row is reported.
-// The row is "not compared" if a store that the guard cannot read may still have it. Otherwise it
-// is lost for certain, which is only a warning if the operator already knows of the loss.
+// The row is "not compared" if a store that the loss check cannot read may still have it. Otherwise
+// it is lost for certain, which is only a warning if the operator already knows of the loss.
 //
 // A comparison c covers one span of the store c.from, which loses rows there. It names:
 //   - replicas: all replicas of the span, before and after the repair.
 //   - serving: those that serve it afterwards. If they "begin empty", they are a new, empty region.
-//   - keepers: the serving replicas on which the guard has looked for the rows.
+//   - keepers: the serving replicas on which the loss check has looked for the rows.
 //   - deleted: the replica that had the rows; nil if they belong to no known replica.
 
 // recordLosses adds the missing rows of c to a problem of the store that loses them. It leaves out
@@ -49,7 +49,7 @@ func (s *member) lossDraft(known bool) *problemDraft {
 	return &s.newLoss
 }
 
-// hasUnreadKeepers tells whether replicas that the guard cannot read may keep the rows of a
+// hasUnreadKeepers tells whether replicas that the loss check cannot read may keep the rows of a
 // comparison. Missing rows are then reported as not compared, instead of as deleted.
 func (g *checker) hasUnreadKeepers(c *comparison) bool {
 	regionRecordMayBeLost := c.from.Forgets && c.deleted == nil
@@ -60,7 +60,7 @@ func (g *checker) hasUnreadKeepers(c *comparison) bool {
 	return !beginsEmpty(c.serving) && len(g.unreadStores(c)) > 0
 }
 
-// unreadStores returns the stores that may keep the rows of a span, unseen by the guard.
+// unreadStores returns the stores that may keep the rows of a span, unseen by the loss check.
 func (g *checker) unreadStores(c *comparison) []uint64 {
 	stores := append(c.waitingStores(), g.onlyUnreadable(g.possibleHolders(c))...)
 	for _, r := range c.serving {
@@ -117,7 +117,7 @@ func (g *checker) appendRemainingPeers(stores []uint64, r *replica) []uint64 {
 	return stores
 }
 
-// onlyUnreadable returns those stores that still exist, and that the guard cannot read.
+// onlyUnreadable returns those stores that still exist, and that the loss check cannot read.
 func (g *checker) onlyUnreadable(stores []uint64) (unreadable []uint64) {
 	for _, store := range stores {
 		if g.memberByID[store] == nil && !g.isStoreLost(store) {

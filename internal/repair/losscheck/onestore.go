@@ -7,8 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 )
 
-// A plan for the cluster has ranked all replicas before the guard runs. A command for one store has
-// no such plan, so the guard is its only check. This file has what the guard then does in addition.
+// A plan for the cluster has ranked all replicas before the loss check runs. A command for one
+// store has no such plan, so the loss check is its only check. This file has what the loss check
+// then does in addition.
 
 // isForOneStore tells whether no planner has chosen among the replicas of all stores.
 func (r Repair) isForOneStore() bool { return r.Plan == nil || r.Plan.Alone }

@@ -7,7 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// twoStores returns a guard for the deletion of region 7 on store 1, whose entry 100 is not known
+// twoStores returns a checker for the deletion of region 7 on store 1, whose entry 100 is not known
 // to be committed. change alters the replica on store 2.
 func twoStores(change func(*Replica)) *checker {
 	g := &checker{actions: map[uint64][]plan.Action{1: {{Kind: plan.ActionTombstone, RegionID: 7}}}}

@@ -36,8 +36,8 @@ func (r *reader) beginUnapplied(s *scan.Store) (first uint64) {
 }
 
 // overlayDeletions lays the Delete records of some applied entries over the data. It takes no other
-// write: if the data lack one, the guard must notice that. The result is complete if none of the
-// entries is missing, unreadable, an ingest or a range delete.
+// write: if the data lack one, the loss check must notice that. The result is complete if none of
+// the entries is missing, unreadable, an ingest or a range delete.
 //
 // For example, entry 95 has deleted a row, and GC has since removed both the row and its Delete
 // record. A replica that lags at 90 still has the row. Only entry 95 shows that it is not lost.

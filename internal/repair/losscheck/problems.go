@@ -13,10 +13,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file turns the rows that the guard has found into problems for the operator:
+// This file turns the rows that the loss check has found into problems for the operator:
 //   - rows-deleted: the plan deletes rows from a store, and no kept replica has them.
-//   - rows-not-compared: the plan deletes rows, and the guard cannot read the stores that should
-//     keep them.
+//   - rows-not-compared: the plan deletes rows, and the loss check cannot read the stores that
+//     should keep them.
 
 // problemDraft collects the rows for one problem of a store: rows-deleted, or rows-not-compared.
 // Check fills it, and makeProblems turns it into the problem.
@@ -25,7 +25,7 @@ type problemDraft struct {
 	// index. It is nil if the store does not have the problem.
 	rows []loss
 	// ids are the regions that lose the rows. For rows-not-compared, they are the stores that the
-	// guard cannot read.
+	// loss check cannot read.
 	ids map[uint64]bool
 	// empty means that a new, empty region takes some of the keys. recordLosses sets it.
 	empty bool

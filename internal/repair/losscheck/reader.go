@@ -17,9 +17,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Before a plan deletes a replica, the guard checks that the remaining replicas have its rows. This
-// file reads the rows of one replica for that comparison. It reduces each row to a report.Row: the
-// timestamps of its versions, a hash of each value, and its prewritten locks.
+// Before a plan deletes a replica, the loss check verifies that the remaining replicas have its
+// rows. This file reads the rows of one replica for that comparison. It reduces each row to a
+// report.Row: the timestamps of its versions, a hash of each value, and its prewritten locks.
 //
 // A write that is still only in the raft log counts, too. For example, a key has a stored version
 // at 10, and an unapplied entry commits one at 20. The row then has both, and the second is marked

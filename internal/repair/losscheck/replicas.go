@@ -12,8 +12,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The guard searches for rows that a repair deletes, and that no remaining replica has. This file
-// decides where to search, without reading any row. findReplicas lists the replicas before and
+// The loss check searches for rows that a repair deletes, and that no remaining replica has. This
+// file decides where to search, without reading any row. findReplicas lists the replicas before and
 // after the repair, and spans cuts the key space at their borders. In each span, the "keepers" are
 // the replicas that serve it afterwards, and losesRows picks the stores to compare with them.
 //
@@ -25,7 +25,7 @@ type replica struct {
 	*raftstate.Region
 	store uint64
 	// described is the replica as its store describes it before the repair. It is nil if the repair
-	// creates the replica, or if the guard cannot read that store.
+	// creates the replica, or if the loss check cannot read that store.
 	described *Replica
 	action    *plan.Action // nil: the repair leaves it alone
 	// before and after tell whether the replica exists with this range before the repair, and after
@@ -73,7 +73,8 @@ func (r *replica) commitIndex() uint64 {
 }
 
 // findReplicas sets g.replicas, sorted by start key, and fills g.tombstones. g.members are the
-// stores that the guard can read. Of any other store, it knows only the replicas in the actions.
+// stores that the loss check can read. Of any other store, it knows only the replicas in the
+// actions.
 func (g *checker) findReplicas() {
 	merged := map[uint64]bool{}
 	for _, s := range g.members {
@@ -87,7 +88,7 @@ func (g *checker) findReplicas() {
 	}
 	all := make([]replica, 0, n)
 	// onlyLog has the regions in which the repair only deletes a bad raft log. The leader sends the
-	// entries again, so the guard treats such a replica as unchanged.
+	// entries again, so the loss check treats such a replica as unchanged.
 	onlyLog := map[uint64]bool{}
 	if g.Plan != nil {
 		for i := range g.Plan.Regions {

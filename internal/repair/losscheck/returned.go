@@ -9,12 +9,12 @@ import (
 
 // Suppose that an earlier repair has given up store 3, and the cluster has run without it. Now the
 // operator includes store 3 in a new repair: it is a returned store. Its old replicas may have rows
-// that no other store has, so the problem returned-store blocks the plan. If the guard finds that
-// the repaired cluster has all these rows, Settle marks the problem as solved.
+// that no other store has, so the problem returned-store blocks the plan. If the loss check finds
+// that the repaired cluster has all these rows, Settle marks the problem as solved.
 
-// returnedStoreOf returns the details of j if it is a returned-store problem that the guard can
-// solve, and nil otherwise. The plan must keep none of the store's old replicas, because the guard
-// then compares all their rows.
+// returnedStoreOf returns the details of j if it is a returned-store problem that the loss check
+// can solve, and nil otherwise. The plan must keep none of the store's old replicas, because the
+// loss check then compares all their rows.
 func returnedStoreOf(p *plan.Plan, j problem.Record) *problem.ReturnedStore {
 	x, ok := problem.Decode[problem.ReturnedStore](j)
 	if !ok || p.Store(x.Store) == nil {
@@ -32,7 +32,7 @@ func returnedStoreOf(p *plan.Plan, j problem.Record) *problem.ReturnedStore {
 
 // leftToTiKV returns a tombstone action for each old replica of a returned store, by store id. The
 // plan may lack these actions, because TiKV deletes such a replica itself when it learns that the
-// region has removed it. The rows are deleted either way, so the guard must compare them.
+// region has removed it. The rows are deleted either way, so the loss check must compare them.
 func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
 	if p == nil {
 		return nil
@@ -49,8 +49,8 @@ func leftToTiKV(p *plan.Plan) map[uint64][]plan.Action {
 	return out
 }
 
-// Decides tells whether a plan can still be applied if the guard finds no lost rows. That is so if
-// no problem blocks the plan, or only returned-store problems that Settle can solve.
+// Decides tells whether a plan can still be applied if the loss check finds no lost rows. That is
+// so if no problem blocks the plan, or only returned-store problems that Settle can solve.
 func Decides(p *plan.Plan) bool {
 	return !slices.ContainsFunc(p.Blocking(), func(j problem.Record) bool {
 		return returnedStoreOf(p, j) == nil

@@ -12,14 +12,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 )
 
-// A repair deletes replicas. The guard checks that their rows still exist on the keepers: the
-// replicas that serve the same keys after the repair. For example, a plan deletes the replica of
-// [a, m) on store 2, and keeps the one on store 1. A row that only store 2 has is then missing.
+// A repair deletes replicas. The loss check verifies that their rows still exist on the keepers:
+// the replicas that serve the same keys after the repair. For example, a plan deletes the replica
+// of [a, m) on store 2, and keeps the one on store 1. A row that only store 2 has is then missing.
 //
 // A comparison c covers one span (c.span) of one store that loses rows (c.from). Its bystanders are
 // replicas on other stores that lag or do not serve afterwards. Their rows are only evidence.
 //
-// The guard asks the stores in four rounds, each for all regions at once:
+// The loss check asks the stores in four rounds, each for all regions at once:
 //   - findRows gets digests (hashes of consecutive rows) from the stores that lose rows.
 //   - compareDigests gets the keepers' digests of the same keys.
 //   - compareRows fetches the rows of the digests that differ.
@@ -140,7 +140,7 @@ func (g *checker) settleDigests(s *rowSet) error {
 		for j, k := range s.keepers {
 			answers := g.memberByID[k.store].digests[s.keeperIndexes[j]]
 			if len(answers) != len(s.unsettled) {
-				return errors.New("guard: a store has not sent all digests")
+				return errors.New("loss check: a store has not sent all digests")
 			}
 			equal = equal || answers[i].Hash == d.Hash
 			anyRow = anyRow || answers[i].Hash != replicastate.Fingerprint{}
@@ -174,7 +174,7 @@ func (c *comparison) noteKeeperFacts(k *keeper, answer *report.RowDigest) {
 }
 
 // needsLocks tells whether the third round must fetch the locks of a digest, which has only their
-// number. If a store that the guard cannot read may have the rows, they are reported as "not
+// number. If a store that the loss check cannot read may have the rows, they are reported as "not
 // compared", and their counts are enough. But these counts miss a row that has only its lock.
 func (g *checker) needsLocks(s *rowSet, d report.RowDigest) bool {
 	hasOnlyLocks := g.isForOneStore() && d.Lost.Rows+d.Gone.Rows == 0

@@ -11,9 +11,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The guard looks for rows that a repair would delete, and that no other replica has. These are its
-// questions to a store. Describe answers with the state before the repair. Digests and Rows read
-// the view, which has the planned changes.
+// The loss check looks for rows that a repair would delete, and that no other replica has. These
+// are its questions to a store. Describe answers with the state before the repair. Digests and Rows
+// read the view, which has the planned changes.
 //
 // Check asks Describe and Rows at most twice, Digests at most three times, and Tables at most once,
 // whatever the number of regions and rows. Questions to different stores overlap; those to one
@@ -22,13 +22,13 @@ var (
 	// Describe returns the live replicas of a store. An opened store ignores the argument, and
 	// returns all. An answer from a report file may omit packed regions. It must have the regions
 	// that Affected lists for the encoded keys in the argument.
-	Describe = rpc.New("guard/describe", Local.describe).Checked(hasRegions)
+	Describe = rpc.New("losscheck/describe", Local.describe).Checked(hasRegions)
 	// Digests returns the digests of all ranges, in the order of the query.
-	Digests = rpc.New("guard/digests", Local.Digests)
+	Digests = rpc.New("losscheck/digests", Local.Digests)
 	// Rows writes the rows of all ranges as lines of JSON, in the order of the query.
-	Rows = rpc.NewStream("guard/rows", Local.writeRows)
+	Rows = rpc.NewStream("losscheck/rows", Local.writeRows)
 	// Tables returns the tables in the schema that the store has.
-	Tables = rpc.New("guard/tables", Local.tables)
+	Tables = rpc.New("losscheck/tables", Local.tables)
 )
 
 // hasRegions validates an answer to Describe: each replica must have a descriptor.

@@ -10,8 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
-// A store passes its rows to a callback. To merge the rows of several stores, the guard pulls them
-// one by one instead.
+// A store passes its rows to a callback. To merge the rows of several stores, the loss check pulls
+// them one by one instead.
 
 // stream is an iterator over a store's answer to Rows.
 type stream struct {

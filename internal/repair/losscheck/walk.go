@@ -8,7 +8,7 @@ import (
 )
 
 // versionsAtOnce is the size of a piece of a row. A counter can have millions of versions, so
-// neither a store nor the guard holds more than one piece of it.
+// neither a store nor the loss check holds more than one piece of it.
 const versionsAtOnce = 1024
 
 // rowWalk passes the versions of one row in one replica, once, from the newest to the oldest.

@@ -22,7 +22,7 @@ import (
 //	version : Commit (8) | Start (8) | Sum (8) | Deleted (1) | NoValue (1) | Logged (1)
 const packedVersionSize = 27
 
-var errBadPieces = errors.New("guard: a store has sent an incomplete row")
+var errBadPieces = errors.New("loss check: a store has sent an incomplete row")
 
 func (l Local) writeRows(ctx context.Context, q report.RowQuery, out io.Writer) (rpc.Empty, error) {
 	defer progress.Begin(l.Store.FS, progressTitle).End()
@@ -38,7 +38,7 @@ func (l Local) writeRows(ctx context.Context, q report.RowQuery, out io.Writer) 
 		continuesRow = x.More
 		return writeErr
 	})
-	if writeErr != nil { // the guard needs no more rows
+	if writeErr != nil { // the loss check needs no more rows
 		return rpc.Empty{}, writeErr
 	}
 	return rpc.Empty{}, l.wrapError(err)

@@ -28,7 +28,8 @@ type Edits struct {
 	// Part has the Store, the Problems and the Change. The Change is never nil during step 2.
 	agent.Part
 	Batch raftlog.Batch // changes of the raft store
-	// Actions are the replicas that the change writes or deletes. The guard compares their rows.
+	// Actions are the replicas that the change writes or deletes. The loss check compares their
+	// rows.
 	Actions []plan.Action
 	// Verdicts are the outcomes of transactions that a Consulter has found.
 	Verdicts []txn.TxnVerdict
@@ -98,7 +99,7 @@ func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent
 		return nil, err
 	}
 	e.Put(raftstate.RegionStateKey(r.ID), next.Raw)
-	// The guard learns from the action that the replica is deleted.
+	// The loss check learns from the action that the replica is deleted.
 	e.Actions = append(e.Actions, plan.Action{Kind: plan.ActionTombstone, RegionID: r.ID,
 		New: plan.NewState{State: raftstate.Tombstone, Region: r.State.Region}})
 	if raft == nil { // TiKV deletes the other records only together with a raft state

@@ -180,8 +180,9 @@ func TestJoinNeedsValues(t *testing.T) {
 	}
 }
 
-// The own replica has a Put at 20 that an intact replica lacks, so the join deletes it. The guard
-// must hear of that, unless a later version hides the Put from a reader at the end of the repair.
+// The own replica has a Put at 20 that an intact replica lacks, so the join deletes it. The loss
+// check must hear of that, unless a later version hides the Put from a reader at the end of the
+// repair.
 func TestJoinTellsWhatItGivesUp(t *testing.T) {
 	rowWith := func(writes map[mvcc.TS]byte) *row {
 		x := newRow([]byte("zkey"))

@@ -18,7 +18,7 @@ import (
 type Joined struct {
 	Added int64 // records
 	// GivenUp are the rows that only the kept replica had, and that the join has deleted, in key
-	// order. An intact replica may also lack a row by a fault, so the guard has to judge them.
+	// order. An intact replica may also lack a row by a fault, so the loss check has to judge them.
 	GivenUp []report.Row
 
 	// changes collects the changes of all keys in joinSpan. Join writes them to the store's view at

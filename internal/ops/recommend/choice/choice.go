@@ -267,7 +267,7 @@ func prefersRewind(keep, rewind Choice) bool {
 	}
 	risksRows := func(p problem.Record) bool {
 		switch p.Name {
-		case new(problem.MostRowsLost).Name(): // it only guards against a mistyped T
+		case new(problem.MostRowsLost).Name(): // it only protects against a mistyped T
 			return false
 		case new(problem.UnknownSafePoint).Name(): // it asks for a fact that was lost with PD
 			return rewind.mayPassGC()

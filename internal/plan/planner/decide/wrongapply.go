@@ -26,7 +26,7 @@ const farAhead = 1024
 //   - No other replica of the region comes near that index.
 //   - An intact replica can take over.
 //
-// If the claim is true after all, the guard finds the rows that only this replica has.
+// If the claim is true after all, the loss check finds the rows that only this replica has.
 func replicaWithImpossibleIndex(in report.Input, opt plan.Options) *report.PeerReport {
 	// margin is how far an index may be beyond a log. It is 0 if the examination has found no rows
 	// that support the index (Unfounded).

@@ -30,8 +30,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/records"
 )
 
-// guarded plans as the scripts of a fleet do: again and again, until no question is left.
-func (f *fleet) guarded() (p *plan.Plan, rounds int) {
+// lossChecked plans as the scripts of a fleet do: again and again, until no question is left.
+func (f *fleet) lossChecked() (p *plan.Plan, rounds int) {
 	f.t.Helper()
 	ctx, fs := f.t.Context(), fixtures.Disk(f.fs)
 	var in report.Input
@@ -90,7 +90,7 @@ func TestFleetComparesRows(t *testing.T) {
 			c.hurt(t, mem)
 			f := &fleet{t: t, s: s, fs: s.copyOf(t), o: s.plain()}
 			f.o.Winners = c.winners
-			p, rounds := f.guarded()
+			p, rounds := f.lossChecked()
 			got := details[problem.RowsDeleted](t, p.Problems)
 			res, _ := together(t, fixtures.Disk(mem), s, f.o)
 			want := details[problem.RowsDeleted](t, storeProblems(res))
@@ -112,8 +112,8 @@ func TestFleetComparesRows(t *testing.T) {
 	}
 }
 
-// The reports give the guard a packed region if it asks for one of its keys.
-func TestGuardGetsPackedRegions(t *testing.T) {
+// The reports give the loss check a packed region if it asks for one of its keys.
+func TestLossCheckGetsPackedRegions(t *testing.T) {
 	t.Parallel()
 	fs, in := fixtures.Disk(fixtures.Mem(t, "multi3-lost2")), new(report.Input)
 	s, err := agent.Collect(t.Context(), &report.LineWriter{Add: in.Add}, scan.Options{},
@@ -155,7 +155,7 @@ func TestReturnedStore(t *testing.T) {
 		want := rowsOn(t, a.mem, first.survive, raftstate.Region{})
 		f := &fleet{t: t, s: s, fs: s.copyOf(t), o: s.plain()}
 		f.o.PlanID = "second"
-		p, _ := f.guarded()
+		p, _ := f.lossChecked()
 		res, err := together(t, fixtures.Disk(a.mem), s, f.o)
 		for _, p := range []*plan.Plan{p, res.Plan} {
 			x := details[problem.ReturnedStore](t, p.Problems)
@@ -227,7 +227,7 @@ func newTwins(t *testing.T) *twins {
 	return w
 }
 
-// lost returns how many rows the guard misses, and what it has asked of /new.
+// lost returns how many rows the loss check misses, and what it has asked of /new.
 func (w *twins) lost() (rows int64, kept *twin) {
 	answering := func(store *scan.Store, tables []int64) losscheck.Local {
 		s := losscheck.Schema{Partial: w.partial, Split: w.split}
@@ -290,7 +290,7 @@ func rowOf(handle byte) []byte {
 }
 
 // Equal replicas cost one call, whatever their number. One changed row costs the rows of a digest.
-func TestGuardSendsFewRows(t *testing.T) {
+func TestLossCheckSendsFewRows(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
 	w.behind = true // neither store's unapplied entries count
@@ -305,7 +305,7 @@ func TestGuardSendsFewRows(t *testing.T) {
 }
 
 // Readers get more than the newest committed version of a row.
-func TestGuardKeepsOlderVersions(t *testing.T) {
+func TestLossCheckKeepsOlderVersions(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
 	w.commit("/old", rowOf(1), 10, 11)
@@ -319,7 +319,7 @@ func TestGuardKeepsOlderVersions(t *testing.T) {
 	w.want("no read before 21", 0)
 }
 
-func TestGuardKeepsCommittedLocks(t *testing.T) {
+func TestLossCheckKeepsCommittedLocks(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
 	w.behind = true
@@ -328,10 +328,10 @@ func TestGuardKeepsCommittedLocks(t *testing.T) {
 	w.want("the transaction has not committed", 0)
 	w.commit("/new", rowOf(1), 10, 11)
 	w.want("its primary key has", 1)
-	// Reports describe a healthy region only if the guard asks for one of its keys.
+	// Reports describe a healthy region only if the loss check asks for one of its keys.
 	primary := []raftstate.Key{mvcc.EncodeBytes(nil, rowOf(1))}
 	if _, s := w.lost(); !cmp.Equal(s.wanted, primary) {
-		t.Errorf("the guard has asked for the replicas of %s, want %s", s.wanted, primary)
+		t.Errorf("the loss check has asked for the replicas of %s, want %s", s.wanted, primary)
 	}
 	w.toTS = 10
 	w.want("after T", 0)
@@ -342,7 +342,7 @@ func TestGuardKeepsCommittedLocks(t *testing.T) {
 
 // TiKV deletes the rows of a dropped table without a trace. Only a newer schema without the table
 // shows that, and only for rows below the safe point.
-func TestGuardKnowsDroppedTables(t *testing.T) {
+func TestLossCheckKnowsDroppedTables(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
 	w.behind, w.safePoint = true, 100
@@ -372,7 +372,7 @@ func TestGuardKnowsDroppedTables(t *testing.T) {
 
 // In a schema of several regions, a table is dropped only if all these regions were read, and none
 // of them may end before the rows.
-func TestGuardDoubtsASplitSchema(t *testing.T) {
+func TestLossCheckDoubtsASplitSchema(t *testing.T) {
 	t.Parallel()
 	w := newTwins(t)
 	w.behind, w.safePoint, w.schema = true, 100, []int64{6, 8}

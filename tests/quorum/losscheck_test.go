@@ -427,8 +427,8 @@ func TestTombstoneCountsRows(t *testing.T) {
 }
 
 // mend relies on a majority of whole replicas. Their records are whole, but another tool has taken
-// all versions but the oldest from their rows. The guard refuses to delete the rows that only this
-// store has.
+// all versions but the oldest from their rows. The loss check refuses to delete the rows that only
+// this store has.
 func TestMendComparesRows(t *testing.T) {
 	t.Parallel()
 	s := damaged(t, "v857-power3", cuts(flip("/store1/db/000024.sst", .4)))

@@ -11,27 +11,27 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// The guard searches for rows that a plan would delete, and that no other replica has. It sends
-// questions to each store before the repair writes. This file builds the losscheck.Local that
+// The loss check searches for rows that a plan would delete, and that no other replica has. It
+// sends questions to each store before the repair writes. This file builds the losscheck.Local that
 // answers them on the host of the store.
 
-// setPart remembers the planned change of the store, and prepares for the guard's questions.
+// setPart remembers the planned change of the store, and prepares for the loss check's questions.
 // part.Store is the opened store, with that change in its overlay.
 //
 // dispatcher runs the questions to this data directory. It gives each question the attached value
-// of the type that the question takes: for the guard, a losscheck.Local.
+// of the type that the question takes: for the loss check, a losscheck.Local.
 func (w *writer) setPart(dispatcher *rpc.Local, part *Part) {
 	w.part = part
-	g := guarded(part.Store, w.options.Now)
-	// The overlay already hides some rows that the repair deletes. The guard cannot read these
+	g := lossCheckLocal(part.Store, w.options.Now)
+	// The overlay already hides some rows that the repair deletes. The loss check cannot read these
 	// rows, so it gets a description of them.
 	g.Erased = part.erased
 	g.Failed = w.explainStop // a callback: adds the store's state and the next step to an error
 	dispatcher.Attach(g)
 }
 
-// guarded returns the state with which an opened store answers the guard.
-func guarded(s *scan.Store, now time.Time) losscheck.Local {
+// lossCheckLocal returns the state with which an opened store answers the loss check.
+func lossCheckLocal(s *scan.Store, now time.Time) losscheck.Local {
 	schema := func(ctx context.Context) (losscheck.Schema, error) {
 		var all []report.TableName
 		add := func(t report.TableName) error {
