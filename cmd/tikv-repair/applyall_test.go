@@ -113,8 +113,8 @@ func TestApplyOfAllStoresLetsReleaseCompare(t *testing.T) {
 }
 
 // An async commit has reached one key, still locks its primary, and is rolled back at the third.
-// The planner does not call it torn: GC may have deleted records below the stated safe point.
-func TestPlanShowsTearsThatLocksProve(t *testing.T) {
+// The planner does not call it partial: GC may have deleted records below the stated safe point.
+func TestPlanShowsMissingKeysThatLocksProve(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	s := newCarried(t, "multi3-lost2", "/store0", "/store1", "/store2")

@@ -38,7 +38,7 @@ type site struct {
 		Failed     []uint64 `json:"failed_stores"`
 		End        uint64   `json:"END"`
 		WholeUntil uint64   `json:"whole_until"`
-		Torn       []uint64 `json:"torn_start_ts"`
+		Partial    []uint64 `json:"torn_start_ts"`
 		Idle       []int64  `json:"idle_tables"`
 	}
 }
@@ -122,21 +122,23 @@ func (s *site) balance(b *bank.Books, t mvcc.TS) {
 	}
 }
 
-func TestBankIsTornWithoutT(t *testing.T) {
+func TestBankIsInconsistentWithoutT(t *testing.T) {
 	fixtures.Long(t)
 	eachBank(t, func(s *site) {
 		c := s.recover(0, "--pd /pd --dry-run --html /page.html").Consistency
-		if c.State != report.TxnsTorn || c.Torn == 0 || c.Torn > len(s.facts.Torn)+8 ||
-			uint64(c.TornSince) <= s.facts.WholeUntil || c.Price == nil || c.Price.Commits == 0 ||
-			slices.ContainsFunc(c.TornIn.IDs, func(id int64) bool {
+		if c.State != report.TxnsPartial || c.PartialCount == 0 ||
+			c.PartialCount > len(s.facts.Partial)+8 ||
+			uint64(c.PartialSince) <= s.facts.WholeUntil || c.Price == nil ||
+			c.Price.Commits == 0 ||
+			slices.ContainsFunc(c.PartialIn.IDs, func(id int64) bool {
 				return slices.Contains(s.facts.Idle, id)
 			}) {
-			s.Errorf("%d acknowledged commits are torn: %+v", len(s.facts.Torn), c)
+			s.Errorf("%d acknowledged commits are partial: %+v", len(s.facts.Partial), c)
 		}
 		if page := string(s.file("/page.html")); !strings.Contains(page,
 			"transactions are inconsistent") ||
 			!strings.Contains(page, "--to-ts consistent</code>") {
-			s.Error("the page does not show the tear and the way out")
+			s.Error("the page does not show the partial transaction and the way out")
 		}
 		out, _ := s.run(0, "recover --yes --pd /pd"+s.failed(), s.dirs...)
 		_, last, _ := strings.Cut(out, "\nPlan: ") // the result follows the preview
@@ -226,7 +228,8 @@ func TestBankOnAFleet(t *testing.T) {
 		here := s.recover(0, "--pd /pd --dry-run").Consistency
 		p, first := s.fleetPlan("")
 		if got, want := fmt.Sprint(*p.Consistency.Price), fmt.Sprint(*here.Price); got != want ||
-			p.Consistency.Torn != here.Torn || !strings.Contains(first, "INCONSISTENT") {
+			p.Consistency.PartialCount != here.PartialCount ||
+			!strings.Contains(first, "INCONSISTENT") {
 			s.Errorf("on a fleet %+v, on one machine %+v; the first plan:\n%s", p.Consistency, here,
 				first)
 		}
@@ -286,7 +289,7 @@ func TestWideBanks(t *testing.T) {
 	}
 }
 
-func TestRewindAboveATearIsRefused(t *testing.T) {
+func TestRewindAboveAPartialTransactionIsRefused(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	s := newSite(t, "bank-lost2-catching-up-1")

@@ -372,8 +372,8 @@ func TestLaterFileUnderTiup(t *testing.T) {
 // apply writes no file. The steps of resume name the command, and its file is that of recover.
 func TestLaterFileAfterApply(t *testing.T) {
 	direct, s := newSite(t, "tidb-torn-in-job"), newSite(t, "tidb-torn-in-job")
-	want := direct.file(direct.runPriced(tornShop).DeletedRows.File)
-	s.run(0, tornShop+" --dry-run -o /plan.json", s.dirs...)
+	want := direct.file(direct.runPriced(partialShop).DeletedRows.File)
+	s.run(0, partialShop+" --dry-run -o /plan.json", s.dirs...)
 	applied, _ := s.run(0, "apply --yes --plan /plan.json", s.dirs...)
 	steps, _ := s.run(0, "inspect --pd-steps /pd", s.dirs...)
 	for _, screen := range []string{applied, steps} {

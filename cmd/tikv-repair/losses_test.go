@@ -35,7 +35,7 @@ func TestBankLossStatement(t *testing.T) {
 		named := slices.DeleteFunc(bank.LossesOf(p.Losses),
 			func(l bank.Loss) bool { return l.Kind == bank.IfNotIdle })
 		v := s.books(s.facts.End).Judge(ledger, bank.Disks{},
-			bank.Claims{MayBeTorn: true, Losses: named})
+			bank.Claims{MayBePartial: true, Losses: named})
 		if err != nil || len(v.Lost) == 0 || len(v.Faults) > 0 {
 			s.Errorf("%d commits are lost: %v, %v", len(v.Lost), v.Faults, err)
 		}

@@ -171,14 +171,14 @@ func comparePrice(t *testing.T, res priced, saved []savedVersion) {
 	}
 }
 
-// tornShop is the advised repair of tidb-torn-in-job.
-const tornShop = "recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd"
+// partialShop is the advised repair of tidb-torn-in-job.
+const partialShop = "recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd"
 
 func TestScreensAgreeOnThePrice(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	checked, _ := s.run(0, "check /pd", s.dirs...)
-	verbose, _ := s.run(0, tornShop+" --dry-run --verbose", s.dirs...)
-	out, _ := s.run(0, tornShop+" --yes --html /page.html", s.dirs...)
+	verbose, _ := s.run(0, partialShop+" --dry-run --verbose", s.dirs...)
+	out, _ := s.run(0, partialShop+" --yes --html /page.html", s.dirs...)
 	preview, result, _ := strings.Cut(out, "\nPlan: ")
 	const cost, file = "21 commits with 25 rows of your tables", "/deleted-rows-"
 	for name, screen := range map[string]string{"check": checked, "preview": preview,
@@ -386,7 +386,7 @@ func TestSmallRewindSavesRowsOfAnySize(t *testing.T) {
 
 func TestLaterCommandsNameTheReceipt(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
-	file := s.runPriced(tornShop).DeletedRows.File
+	file := s.runPriced(partialShop).DeletedRows.File
 	if steps, _ := s.run(0, "inspect --pd-steps /pd", s.dirs...); !strings.Contains(steps, file) {
 		t.Errorf("the steps of resume omit the file:\n%s", steps)
 	}

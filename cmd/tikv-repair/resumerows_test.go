@@ -372,7 +372,7 @@ func TestLaterRepairOfAnotherRegionSpoilsNoRow(t *testing.T) {
 // The steps for people have a command that sets the same point, and name no directory of PD.
 func TestPrintedStepsHoldGC(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
-	s.run(0, tornShop+" --dry-run -o /plan.json", s.dirs...)
+	s.run(0, partialShop+" --dry-run -o /plan.json", s.dirs...)
 	s.run(0, "apply --yes --plan /plan.json", s.dirs...)
 	out, _ := s.run(0, "inspect --json --pd-steps /pd", s.dirs...)
 	var printed struct{ Steps []restart.Step }

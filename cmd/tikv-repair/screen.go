@@ -35,7 +35,7 @@ func (a *app) screen(command string, forced ...[]string) render.CommandInfo {
 }
 
 // screenAfterPlan is screen for the commands that carry out a plan file. If a rewind would make
-// torn transactions whole, the output suggests one, with the text in Consistent. These commands
+// partial transactions whole, the output suggests one, with the text in Consistent. These commands
 // do not know the command line that made the plan, so the text only describes the steps.
 func (a *app) screenAfterPlan(command string, forced ...[]string) render.CommandInfo {
 	r := a.screen(command, forced...)

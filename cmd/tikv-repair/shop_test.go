@@ -37,7 +37,8 @@ func TestShopIsLostDuringAJob(t *testing.T) {
 		t.Fatalf("%v: want two choices in %s", err, out)
 	}
 	keep, rewind := checked.Choices[0], checked.Choices[1]
-	if keep.StaysWrong.Torn != 14 || rewind.StaysWrong.Torn != 0 || rewind.Price.Commits != 21 {
+	if keep.StaysWrong.PartialCount != 14 || rewind.StaysWrong.PartialCount != 0 ||
+		rewind.Price.Commits != 21 {
 		t.Errorf("%+v", checked)
 	}
 	screen, _ := s.run(0, "check /pd /store0")

@@ -226,7 +226,7 @@ var allKinds = []Problem{
 	new(RecreatedRegion), new(RowsDeleted), new(RowsNotCompared), new(RunningServers),
 	new(SafePointAboveT), new(SkippedEntry), new(SnapshotFiles),
 	new(StaleCopy), new(StoreAbsent), new(StoreIdentity), new(StoreTwice), new(StrayKeys),
-	new(TiFlashStore), new(TimestampOrder), new(TombstoneStore), new(TornTransactions),
+	new(TiFlashStore), new(TimestampOrder), new(TombstoneStore), new(PartialTransactions),
 	new(UnappliedData), new(UnknownDirectory), new(UnknownFormat),
 	new(UnknownSafePoint), new(UnreadableKeys), new(UnreadablePart), new(UnreadableRows),
 	new(UnreadableValue), new(UnresolvedLocks), new(Unsupported), new(UnsupportedFormat),

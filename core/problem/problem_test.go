@@ -40,7 +40,7 @@ func examples() []Problem {
 		&StoreLabels{Store: 1, Dir: "d", Missing: []string{"zone"}},
 		&StoresBehindPD{Regions: 2, First: 8},
 		&PDMoved{}, &PDUnjoined{}, &PDEmptied{}, &PDRemoved{}, &PDUnlisted{},
-		&TornTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
+		&PartialTransactions{T: 6, Count: 2, Since: 5, Data: "bank.accounts"},
 		&JobAtT{T: 6, Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 9}}, More: 1,
 			Before: GoodTime{TS: 4, Commits: new(int64(1))}, After: GoodTime{None: NeverEnded}},
 		&JobAtT{T: 6, Jobs: []tidb.Job{{Kind: tidb.JobRestore}}, Leftover: true},

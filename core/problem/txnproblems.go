@@ -2,18 +2,18 @@ package problem
 
 import "github.com/tikv-repair/tikv-repair/mvcc"
 
-// TornTransactions: transactions that committed at or before T lack some of their keys.
-type TornTransactions struct {
+// PartialTransactions: transactions that committed at or before T lack some of their keys.
+type PartialTransactions struct {
 	T     mvcc.TS `json:"to_ts"`
 	Count int     `json:"transactions"` // at least
-	// Since is the oldest commit_ts of the torn transactions that an earlier T would delete.
+	// Since is the oldest commit_ts of the partial transactions that an earlier T would delete.
 	Since mvcc.TS `json:"torn_since_ts"`
 	Data  string  `json:"data,omitempty"` // the tables of the missing keys
 }
 
-func (*TornTransactions) Name() string       { return "torn-transactions" }
-func (*TornTransactions) Severity() Severity { return Error }
-func (*TornTransactions) Where() string      { return "" }
+func (*PartialTransactions) Name() string       { return "torn-transactions" }
+func (*PartialTransactions) Severity() Severity { return Error }
+func (*PartialTransactions) Where() string      { return "" }
 
 // GCTrace is what the files of a store show of garbage collection since some time.
 type GCTrace string

@@ -23,7 +23,7 @@ const (
 	LossNotCompared LossCause = "not-compared"
 	LossEarlier     LossCause = "earlier-repair"
 	LossSkewed      LossCause = "stores-of-different-times"
-	LossTorn        LossCause = "torn-transaction"
+	LossPartialTxn  LossCause = "torn-transaction"
 	LossOutcome     LossCause = "lost-commit-record"
 	LossCollected   LossCause = "garbage-collected"
 	LossDefinition  LossCause = "lost-definition"
@@ -47,7 +47,7 @@ var lossCauses = map[LossCause]string{
 	LossNotCompared: "no other replica was seen",
 	LossEarlier:     "an earlier repair has continued with one replica",
 	LossSkewed:      "the stores stopped at different times",
-	LossTorn:        "committed transactions are missing these keys",
+	LossPartialTxn:  "committed transactions are missing these keys",
 	LossOutcome:     "the commit records of locked rows may be lost",
 	LossCollected:   "GC has deleted records after T",
 	LossDefinition:  "it has rows, and has lost its definition",

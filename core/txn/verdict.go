@@ -71,7 +71,7 @@ type Status struct {
 	CommitTS mvcc.TS `json:"commit_ts,omitempty"`
 	Reason   string  `json:"reason"`
 	// LacksKey: the transaction has committed, but a key that its locks name has neither a commit
-	// record nor a prewritten lock. So it is torn, unless GC has deleted that record.
+	// record nor a prewritten lock. So it is partial, unless GC has deleted that record.
 	LacksKey bool `json:"lacks_key,omitempty"`
 }
 
@@ -123,7 +123,7 @@ func (j *Judge) Verdict(k mvcc.TxnKey) (Status, error) {
 //  1. A write record of the primary key is final: committed, or rolled back.
 //  2. Without such a record, the locks give a provisional verdict.
 //  3. A commit record at any other key overrides that verdict: committed. The region of the primary
-//     key lags then. Clients ask only the primary key, and would tear the transaction.
+//     key lags then. Clients ask only the primary key, and would leave the transaction partial.
 func (j *Judge) examine(k mvcc.TxnKey) (Status, error) {
 	v, decided, err := j.judgeByPrimaryRecord(k)
 	if err != nil {

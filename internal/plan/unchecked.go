@@ -78,7 +78,7 @@ func (p *Plan) OpenChecks() (open []Check) {
 // suggested rewind would delete. It matters in two cases:
 //   - With --to-ts consistent (p.Consistent), the plan chooses its T by the count.
 //   - The loss statement shows no loss so far. A count of 0 then lets it say that no transaction is
-//     torn.
+//     partial.
 func (p *Plan) onlyInforms(q report.Request) bool {
 	if report.AskPDSchema.Is(q) {
 		return true

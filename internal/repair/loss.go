@@ -27,8 +27,9 @@ type RewindEffect struct {
 	// were not listed.
 	Inexact bool        `json:"estimated,omitempty"`
 	Commits *txn.Sample `json:"-"`
-	// TornAt is the oldest commit_ts of a torn transaction among the locks that the rewind commits.
-	TornAt mvcc.TS `json:"torn_at,omitempty"`
+	// PartialAt is the oldest commit_ts of a partial transaction among the locks that the rewind
+	// commits.
+	PartialAt mvcc.TS `json:"torn_at,omitempty"`
 
 	Problems []problem.Problem `json:"-"`
 	Listed   []problem.Record  `json:"problems"`
@@ -220,9 +221,9 @@ func describeLoss(p *plan.Plan, reports *report.Input, members []*Participant,
 		if s.RewoundBefore != nil {
 			l.Problems = append(l.Problems, s.RewoundBefore)
 		}
-		for _, commit := range s.TornCommits {
+		for _, commit := range s.PartialCommits {
 			if !reports.PDHasCollected(commit) {
-				l.TornAt = min(cmp.Or(l.TornAt, commit), commit)
+				l.PartialAt = min(cmp.Or(l.PartialAt, commit), commit)
 			}
 		}
 	}

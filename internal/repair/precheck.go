@@ -132,7 +132,7 @@ func selectProblems(all []problem.Record, kinds ...problem.Problem) []problem.Re
 
 // problemsAtT depend on the data at the operator's T, which no longer changes.
 var problemsAtT = []problem.Problem{new(problem.JobAtT), new(problem.ReusedIDs),
-	new(problem.IngestedAfterT), new(problem.TornTransactions), new(problem.SafePointAboveT)}
+	new(problem.IngestedAfterT), new(problem.PartialTransactions), new(problem.SafePointAboveT)}
 
 // foreseeRewind plans the rewind from the reports, and lets the stores count its commits.
 func (r Running) foreseeRewind(in *report.Input, out *Outlook) {

@@ -51,7 +51,7 @@ var plannerSteps = []struct{ results, code string }{
 	{"keyMap share AssignedRange candidateRange",
 		"keyMap replicaSet divideKeys divide appendRange"},
 	{"logEnds", "logEnds findEnds newLogEnds"},
-	{"transactions Tear", "transactions txnJudge"},
+	{"transactions MissingKey", "transactions txnJudge"},
 	{"clusterHealth regionHealth", "clusterHealth judgeRegions"},
 	{"changes effects", "changePlanner planChanges"},
 	{"Result", "Run ChooseOnly"},

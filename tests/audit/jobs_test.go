@@ -150,7 +150,7 @@ func TestConsistentTimeInJob(t *testing.T) {
 					ts := after(end, time.Duration(i+1)*200*time.Millisecond) +
 						mvcc.TS(2*stream.table)
 					key, primary := row(stream.table, i), row(stream.table, i)
-					if i == 250 { // this transaction is torn, and so proves the lag
+					if i == 250 { // this transaction is partial, and so proves the lag
 						primary = row(only4, i)
 					}
 					log = append(log, prewrite(ts, primary, key), commit(ts, ts+1, key))

@@ -13,9 +13,9 @@ import (
 // Claims are the statements of a repair about its result. The zero value claims that nothing is
 // lost, and that transactions are whole.
 type Claims struct {
-	T         mvcc.TS // of a rewind; 0: none
-	MayBeTorn bool
-	Losses    []Loss
+	T            mvcc.TS // of a rewind; 0: none
+	MayBePartial bool
+	Losses       []Loss
 }
 
 // Loss is a range of keys and time in which a repair says that commits may be missing.
@@ -112,7 +112,7 @@ type Verdict struct {
 // Judge holds the books against the acknowledged commits and the claims of the repair.
 func (b *Books) Judge(ledger Ledger, disks Disks, claims Claims) Verdict {
 	var v Verdict
-	mayBeTorn := claims.MayBeTorn
+	mayBePartial := claims.MayBePartial
 	for _, c := range ledger {
 		lost := false
 		// found has the states of the account that the row or the index shows.
@@ -141,7 +141,7 @@ func (b *Books) Judge(ledger Ledger, disks Disks, claims Claims) Verdict {
 			case disks.Hold[version]:
 				fault = Discarded
 			case named(IfNotIdle):
-				mayBeTorn = true
+				mayBePartial = true
 			case !named(NotOnDisk) && !disks.Lied:
 				fault = Unnamed
 			}
@@ -161,7 +161,7 @@ func (b *Books) Judge(ledger Ledger, disks Disks, claims Claims) Verdict {
 			v.Lost = append(v.Lost, c)
 		}
 	}
-	if !mayBeTorn && !b.Balance() {
+	if !mayBePartial && !b.Balance() {
 		v.Faults = append(v.Faults, Fault{Kind: Unbalanced})
 	}
 	return v

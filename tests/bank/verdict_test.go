@@ -51,8 +51,8 @@ func tableLoss(kind LossKind, table int64, after mvcc.TS) Loss {
 
 func TestJudge(t *testing.T) {
 	right := func(rows) {}
-	torn := func(r rows) { r.change(payee, got, opened) }
-	undone := func(r rows) { torn(r); r.change(payer, paid, opened) }
+	partial := func(r rows) { r.change(payee, got, opened) }
+	undone := func(r rows) { partial(r); r.change(payer, paid, opened) }
 	held := Disks{Hold: map[Version]bool{{string(payee.Row()), 20}: true}}
 	everywhere := []Loss{{Kind: NotOnDisk}}
 	type faults = []FaultKind
@@ -69,18 +69,18 @@ func TestJudge(t *testing.T) {
 			r.change(payee, got, State{got.Balance + 1, 2})
 		}, held, Claims{}, nil},
 
-		{"torn in silence", torn, Disks{}, Claims{}, faults{Unnamed, Unbalanced}},
-		{"torn, loss named", torn, Disks{}, Claims{Losses: everywhere}, faults{Unbalanced}},
-		{"torn, tear named", torn, Disks{}, Claims{MayBeTorn: true}, faults{Unnamed}},
-		{"torn, both named", torn, Disks{}, Claims{MayBeTorn: true, Losses: everywhere}, nil},
-		{"torn in a table taken for idle", torn, Disks{},
+		{"torn in silence", partial, Disks{}, Claims{}, faults{Unnamed, Unbalanced}},
+		{"torn, loss named", partial, Disks{}, Claims{Losses: everywhere}, faults{Unbalanced}},
+		{"torn, tear named", partial, Disks{}, Claims{MayBePartial: true}, faults{Unnamed}},
+		{"torn, both named", partial, Disks{}, Claims{MayBePartial: true, Losses: everywhere}, nil},
+		{"torn in a table taken for idle", partial, Disks{},
 			Claims{Losses: []Loss{tableLoss(IfNotIdle, 101, 0)}}, nil},
-		{"torn beside a table taken for idle", torn, Disks{},
+		{"torn beside a table taken for idle", partial, Disks{},
 			Claims{Losses: []Loss{tableLoss(IfNotIdle, 102, 0), {}}}, faults{Unbalanced}},
 
 		{"lost in silence", undone, Disks{}, Claims{}, faults{Unnamed}},
 		{"lost by lying disks", undone, Disks{Lied: true}, Claims{}, nil},
-		{"torn by lying disks", torn, Disks{Lied: true}, Claims{}, faults{Unbalanced}},
+		{"torn by lying disks", partial, Disks{Lied: true}, Claims{}, faults{Unbalanced}},
 		{"lost in the named tables", undone, Disks{}, Claims{Losses: []Loss{
 			tableLoss(NotOnDisk, 100, 19), tableLoss(NotOnDisk, 101, 19)}}, nil},
 		{"lost below the named keys", undone, Disks{},
@@ -102,7 +102,7 @@ func TestJudge(t *testing.T) {
 			r.change(payee, got, State{paid.Balance, 1})
 		}, Disks{}, Claims{}, faults{WrongValue}},
 		{"an old row is missing", func(r rows) { r.remove(Account{103, 1}, opened) }, Disks{},
-			Claims{MayBeTorn: true, Losses: []Loss{{After: 15}}}, faults{Unnamed}},
+			Claims{MayBePartial: true, Losses: []Loss{{After: 15}}}, faults{Unnamed}},
 		{"an index entry is missing", func(r rows) { delete(r, string(payee.Entry(got.Balance))) },
 			Disks{}, Claims{}, faults{Unnamed, Unbalanced}},
 		{"a deleted index entry is back", func(r rows) {

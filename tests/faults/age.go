@@ -245,16 +245,16 @@ func claimOf(r plan.LossRange) claim { return claim{r.Name, r.Cause, r.Since, r.
 
 // excusesClaim tells whether a loss may be called certain although no row of the history is lost.
 func (v *verdict) excusesClaim(r plan.LossRange) bool {
-	if r.Cause == replicastate.LossTorn {
-		return v.excuses(tornFixture, r.Since < v.life.end) ||
+	if r.Cause == replicastate.LossPartialTxn {
+		return v.excuses(partialFixture, r.Since < v.life.end) ||
 			v.excuses(recentGC, v.isUnknownGarbage(r.Since))
 	}
 	return v.excuses(noReplica, r.Cause == replicastate.LossNoReplica)
 }
 
-// mayLookTorn tells whether a transaction just after a time can lack keys in healthy stores. Some
-// fixtures have torn transactions, whose missing rows are in no history.
-func (v *verdict) mayLookTorn(t mvcc.TS) bool { return t < v.life.end || v.isUnknownGarbage(t) }
+// mayLookPartial tells whether a transaction just after a time can lack keys in healthy stores.
+// Some fixtures have partial transactions, whose missing rows are in no history.
+func (v *verdict) mayLookPartial(t mvcc.TS) bool { return t < v.life.end || v.isUnknownGarbage(t) }
 
 // isUnknownGarbage tells whether GC has reached a time, although the program assumes that it has
 // not. Without a current PD, it takes GC to be ten minutes behind, as with TiDB; docs/limits.md

@@ -130,16 +130,16 @@ func (v *verdict) furthestGC() mvcc.TS {
 	return v.believedSafePoint()
 }
 
-// warnsOfTear tells whether the verdict of a repair on transactions names the table of a row. A
-// possible loss alone does not tell the operator that the rest of a transaction has stayed.
-func (v *verdict) warnsOfTear(row string) bool {
+// warnsOfPartialTxn tells whether the verdict of a repair on transactions names the table of a row.
+// A possible loss alone does not tell the operator that the rest of a transaction has stayed.
+func (v *verdict) warnsOfPartialTxn(row string) bool {
 	table := keyrange.TableOf([]byte(row))
 	namesRow := func(t report.Tables) bool {
 		return t.Regions > 0 && (table == 0 || slices.Contains(t.IDs, table))
 	}
 	return slices.ContainsFunc(v.readStatements(), func(s statement) bool {
 		c := s.Plan.Consistency
-		return slices.ContainsFunc([]report.Tables{c.TornIn, c.Behind, c.Unproven, c.Silent,
+		return slices.ContainsFunc([]report.Tables{c.PartialIn, c.Behind, c.Unproven, c.Silent,
 			c.Sampled, c.Incomplete, c.GivenUp}, namesRow)
 	})
 }
@@ -183,8 +183,10 @@ func (p *person) isAboutT(name string) bool {
 		return l.countRows(p.rewoundTo()) == 0
 	case "torn-transactions":
 		v := &verdict{person: p}
-		return len(p.landed) > 0 || allPass(detailsOf[problem.TornTransactions](v, name),
-			func(torn problem.TornTransactions) bool { return v.mayLookTorn(torn.Since - 1) })
+		return len(p.landed) > 0 || allPass(detailsOf[problem.PartialTransactions](v, name),
+			func(partial problem.PartialTransactions) bool {
+				return v.mayLookPartial(partial.Since - 1)
+			})
 	case "ingested-after-t":
 		imports := detailsOf[problem.IngestedAfterT](&verdict{person: p}, name)
 		if len(imports) == 0 && p.repair.toTS != p.toTS { // the flag is left from the first T

@@ -216,7 +216,7 @@ func TestExcuseOfFlag(t *testing.T) {
 	}
 }
 
-func TestExcuseOfTear(t *testing.T) {
+func TestExcuseOfPartialTxn(t *testing.T) {
 	h := newHearing(t)
 	h.served[row1] = h.life.history[row1]
 	h.nameLosses(possibleLoss, possibleLoss)
@@ -260,7 +260,7 @@ func TestExcuseOfCertainLoss(t *testing.T) {
 func TestExcuseOfT(t *testing.T) {
 	h := newHearing(t)
 	aboutT := []problem.Problem{&problem.SafePointAboveT{}, &problem.PDBehindStore{},
-		&problem.MostRowsLost{}, &problem.NothingLeft{}, &problem.TornTransactions{Since: 4},
+		&problem.MostRowsLost{}, &problem.NothingLeft{}, &problem.PartialTransactions{Since: 4},
 		&problem.IngestedAfterT{Oldest: 7}}
 	h.repair.toTS = 25
 	for _, p := range aboutT {

@@ -59,7 +59,8 @@ func (p *person) judgeCheck() {
 		args = append(args, pdDir)
 	}
 	s := p.run(args...)
-	// If GC looks like a tear, check must ask for the safe point, and must pass with it.
+	// If GC looks like a partial transaction, check must ask for the safe point, and must pass with
+	// it.
 	if safePoint := p.life.safePoint; s.status == 1 && s.says("unknown-safe-point") &&
 		p.excuses(recentGC, (&verdict{person: p}).isUnknownGarbage(safePoint-1)) {
 		s = p.run(append(args, "--safe-point", safePoint.String())...)
@@ -283,8 +284,8 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	case v.hasReturned(row, want, got) && !v.excuses(namedReturn, v.namesReturn(row) ||
 		slices.ContainsFunc(v.namedRanges(row, want, held), explainsReturn)):
 		tell(lossNotNamed, ": a deleted row is back")
-	case fate == plan.FatePossible && v.isTorn(row, want) &&
-		!v.excuses(namedTear, v.warnsOfTear(row)):
+	case fate == plan.FatePossible && v.isPartial(row, want) &&
+		!v.excuses(namedPartialTxn, v.warnsOfPartialTxn(row)):
 		tell(lossNotNamed, ": its transaction is torn")
 	default:
 		v.excuses(namedLoss, true)
@@ -297,8 +298,8 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	}
 	// These two words allow for writes that only lost stores had, if their transactions are gone
 	// whole. "Verified" also allows for tables that showed no recent write, unless the raft logs of
-	// a survivor prove the tear.
-	wrong := held || got.commit >= want.commit || v.isTorn(row, want)
+	// a survivor prove a partial transaction.
+	wrong := held || got.commit >= want.commit || v.isPartial(row, want)
 	if wrong && v.allSay("Transactions: proven consistent") {
 		tell(falseClaim, `: "proven consistent"`)
 	}
@@ -314,8 +315,8 @@ func (v *verdict) allSay(text string) bool {
 	return !slices.ContainsFunc(v.repairs, func(r doneRepair) bool { return !r.end.says(text) })
 }
 
-// isTorn tells whether the cluster serves another row of the transaction that a row lacks.
-func (v *verdict) isTorn(row string, missing version) bool {
+// isPartial tells whether the cluster serves another row of the transaction that a row lacks.
+func (v *verdict) isPartial(row string, missing version) bool {
 	for other, versions := range v.served {
 		if other != row && slices.ContainsFunc(versions, func(o version) bool {
 			return o.start == missing.start && o.commit == missing.commit

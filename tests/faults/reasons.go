@@ -30,7 +30,7 @@ var (
 		"a deleted row is back, and the repair names its table or the time of lost writes")
 	namedCounter = newExcuse("named-counter",
 		"a store is damaged, and the repair names the counter as unchecked")
-	namedTear = newExcuse("named-tear",
+	namedPartialTxn = newExcuse("named-tear",
 		"a transaction is partial, and the verdict on transactions names its table")
 	idleTable = newExcuse("idle-table",
 		`"verified" allows for a table without a recent write, unless logs prove the loss`)
@@ -48,7 +48,7 @@ var (
 		"a refusal of healthy stores names only versions of T that are garbage")
 	recentGC = newExcuse("recent-gc",
 		"GC has taken a version of the last ten minutes, and no current PD tells that")
-	tornFixture = newExcuse("torn-fixture",
+	partialFixture = newExcuse("torn-fixture",
 		"the fixture had partial transactions before its life")
 	noReplica = newExcuse("no-replica",
 		"keys without any replica are lost, whether they had rows or not")
@@ -64,7 +64,7 @@ var (
 		"an offer is not judged if the life has no lull, and the repair does not rewind")
 	offerIsGone = newExcuse("offer-is-gone",
 		"the offer is below a safe point that the program was not told")
-	offerKeepsTear = newExcuse("offer-keeps-tear",
+	offerKeepsPartialTxn = newExcuse("offer-keeps-tear",
 		"the offer leaves partial transactions, but the first repair has not cured them either")
 )
 

@@ -117,7 +117,7 @@ func (v *verdict) judgePrice() {
 	case v.at >= before(certain, mostWithoutLag):
 	case v.excuses(logsMayEndEarly, v.at >= before(lag, mostWithoutLag)):
 	case v.excuses(recentGC,
-		setBy.Torn > 0 && !v.statesSafePoint && v.isUnknownGarbage(v.life.safePoint-1)):
+		setBy.PartialCount > 0 && !v.statesSafePoint && v.isUnknownGarbage(v.life.safePoint-1)):
 	default:
 		v.find(needlessLoss, "T is %s before the first lag or the end; it was set by %+v",
 			lag.Time().Sub(v.at.Time()), setBy)
@@ -175,7 +175,8 @@ func (v *verdict) firstSilence(tables []int64) mvcc.TS {
 }
 
 // playOffer lets a second operator take the offered T, on the disks as the first one found them.
-// The result must meet all demands of the judge, and must not need to accept a new tear.
+// The result must meet all demands of the judge, and must not need to accept a new partial
+// transaction.
 //
 // If the program was not told the safe point, it cannot keep its offer above it. The rewind then
 // asks for the safe point, and must refuse. The operator repeats the repair without a T, and that
@@ -197,7 +198,7 @@ func (v *verdict) playOffer(t mvcc.TS) {
 		p.judgeResult()
 	case !worked || p.toTS != t:
 		p.find(badOffer, "no flag lets it run")
-	case slices.Contains(p.forced, "torn-transactions") && !v.excuses(offerKeepsTear,
+	case slices.Contains(p.forced, "torn-transactions") && !v.excuses(offerKeepsPartialTxn,
 		v.at == mvcc.MaxTS || slices.Contains(v.forced, "torn-transactions")):
 		p.find(badOffer, "it leaves torn transactions")
 	default:

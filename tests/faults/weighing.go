@@ -115,8 +115,8 @@ func (v *verdict) judgeChoice() {
 	lag, _ := v.firstLag()
 	full := v.costOfRewind(before(lag, mostWithoutLag), held)
 	if full.cured > chosen.cured && full.most <= mostPerCure*full.cured &&
-		!v.excuses(noProof, c.Torn == 0 && p.hidesProof()) &&
-		!v.excuses(fewProofs, v.life.age.caps != 0 && full.most > mostPerCure*c.Torn) {
+		!v.excuses(noProof, c.PartialCount == 0 && p.hidesProof()) &&
+		!v.excuses(fewProofs, v.life.age.caps != 0 && full.most > mostPerCure*c.PartialCount) {
 		v.find(costlierChoice, "it keeps %d partial transactions, for at most %d commits",
 			full.cured-chosen.cured, full.most)
 	}

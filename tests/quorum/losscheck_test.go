@@ -318,8 +318,8 @@ func TestRowsWithoutRegionRecordsAreAdopted(t *testing.T) {
 				p[0].Adopted.Total() < int64(len(want)) {
 				t.Errorf("%d rows; %+v", len(want), p)
 			}
-			if c := res.Plan.Consistency; c.Torn > 0 {
-				t.Errorf("%d transactions are called torn", c.Torn)
+			if c := res.Plan.Consistency; c.PartialCount > 0 {
+				t.Errorf("%d transactions are called partial", c.PartialCount)
 			}
 		})
 	}

@@ -281,13 +281,14 @@ func (c *cluster) follow(output, command string) {
 func (c *cluster) believe(r result) {
 	cl := &c.claims
 	if r.Plan != nil {
-		// A lag that the repair only suspects, and does not go before, excuses no torn transaction.
+		// A lag that the repair only suspects, and does not go before, excuses no partial
+		// transaction.
 		verdict := *r.Plan.Consistency
 		verdict.Silent = report.Tables{}
-		cl.MayBeTorn, cl.T = !verdict.Holds(), cmp.Or(r.Plan.ToTS, cl.T)
+		cl.MayBePartial, cl.T = !verdict.Holds(), cmp.Or(r.Plan.ToTS, cl.T)
 		r.Losses = cmp.Or(r.Losses, r.Plan.Losses)
 	} else if r.Losses != nil && !r.Losses.Complete() {
-		cl.MayBeTorn = true
+		cl.MayBePartial = true
 	}
 	if r.Losses != nil {
 		cl.Losses = append(cl.Losses, bank.LossesOf(r.Losses)...)

@@ -230,7 +230,7 @@ func (p *pods) judge() int {
 	for _, f := range v.Faults[:min(len(v.Faults), 5)] {
 		p.Error(f)
 	}
-	if p.claims.MayBeTorn {
+	if p.claims.MayBePartial {
 		p.Error("the repair does not say that transactions are whole")
 	}
 	p.Logf("%s; %d of %d commits lost", books, len(v.Lost), len(p.bank.ledger()))

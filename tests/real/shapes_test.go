@@ -170,8 +170,8 @@ func TestWideBank(t *testing.T) {
 	c.wholeIfVerified()
 }
 
-// wholeIfVerified repairs the loss of stores, and allows torn transactions only if the repair has
-// not said "verified". That it takes a table for idle is no excuse. It logs the price of T.
+// wholeIfVerified repairs the loss of stores, and allows partial transactions only if the repair
+// has not said "verified". That it takes a table for idle is no excuse. It logs the price of T.
 func (c *cluster) wholeIfVerified() {
 	c.Helper()
 	c.repair(c.advised())

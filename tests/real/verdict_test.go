@@ -142,7 +142,7 @@ func (c *cluster) judgeRows(client *txnkv.Client) (string, bank.Verdict) {
 		}
 	}
 	said := "whole"
-	if c.claims.MayBeTorn {
+	if c.claims.MayBePartial {
 		said = "may be torn"
 	}
 	line := fmt.Sprintf("said %s; %s; %d of %d commits lost", said, books, len(v.Lost), len(ledger))
@@ -264,7 +264,7 @@ func (c *cluster) nothingLost() {
 func (c *cluster) whole() {
 	c.Helper()
 	c.verdict()
-	if c.claims.MayBeTorn {
+	if c.claims.MayBePartial {
 		c.Error("the repair does not say that transactions are whole")
 	}
 }

@@ -159,7 +159,7 @@ func TestRevertRefuses(t *testing.T) {
 		"DDL": {withDDL, "", "reverted DDL"},
 		"more DDL": {newStores(t, "tidb-mistakes").rewind(t, resetTo(471501350278791169)), "",
 			"reverted DDL"},
-		"lost stores": {newStores(t, "tidb-torn-in-job").rewind(t, rewindTornShop), "",
+		"lost stores": {newStores(t, "tidb-torn-in-job").rewind(t, rewindPartialShop), "",
 			"(other-loss)"},
 		"truncated":       {file[:len(file)-1], "", "no field end"},
 		"empty":           {nil, "", "it is empty"},
@@ -231,14 +231,14 @@ func listenAndHangUp(t *testing.T) string {
 	return fmt.Sprint(listener.Addr().(*net.TCPAddr).Port)
 }
 
-const rewindTornShop = "recover --failed-stores 1,2 --to-ts consistent --safe-point 1 " +
+const rewindPartialShop = "recover --failed-stores 1,2 --to-ts consistent --safe-point 1 " +
 	"--force=job-at-t"
 
 // Of the 14 partial transactions of this fixture, one is missing only an index entry.
 func TestFileMarksMissingIndexEntries(t *testing.T) {
 	t.Parallel()
 	marks := map[string][]string{}
-	for _, l := range newStores(t, "tidb-torn-in-job").rewind(t, rewindTornShop) {
+	for _, l := range newStores(t, "tidb-torn-in-job").rewind(t, rewindPartialShop) {
 		mark := string(l["partial"]) + "," + string(l["only_indexes_missing"])
 		if txn := string(l["transaction"]); !slices.Contains(marks[mark], txn) {
 			marks[mark] = append(marks[mark], txn)

@@ -47,7 +47,7 @@ func (p *Page) tiles(m *regionMap, loss *loss.Summary) []tile {
 	if c := made.Verdict(); c != nil {
 		t := tile{Name: "Transactions", Figure: "Not verified", Mood: "warning"}
 		switch {
-		case c.State == report.TxnsTorn:
+		case c.State == report.TxnsPartial:
 			t.Figure, t.Mood = "Inconsistent", "error"
 		case c.State == report.TxnsWhole:
 			t.Figure, t.Mood = "Consistent", "ok"

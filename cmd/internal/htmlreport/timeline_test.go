@@ -84,9 +84,10 @@ func timeLines() map[string]timeCase {
 		Rows:     700,
 		Times: rewrite.Histogram{Shift: 9, Counts: map[int64]int64{
 			noon(0).Physical() >> 9: 1200, noon(6*second).Physical() >> 9: 300}}}})
-	torn := ending(&plan.Plan{Consistency: &report.Consistency{State: report.TxnsTorn, Torn: 1,
-		TS: noon(0)}, Losses: losing(lacks(80, plan.FateLost, noon(second), noon(4*second)),
-		lacks(82, plan.FateLost, noon(2*second), 0), lacks(0, plan.FatePossible, 0, 0)),
+	partial := ending(&plan.Plan{Consistency: &report.Consistency{State: report.TxnsPartial,
+		PartialCount: 1, TS: noon(0)},
+		Losses: losing(lacks(80, plan.FateLost, noon(second), noon(4*second)),
+			lacks(82, plan.FateLost, noon(2*second), 0), lacks(0, plan.FatePossible, 0, 0)),
 		Problems: []problem.Record{{Name: "missing-report", Details: []byte(`{"store_id":9}`)}},
 		Regions: []plan.RegionPlan{{Loss: plan.RegionLoss{Entries: []plan.LostEntries{
 			{Versions: 10, MaxCommitTS: noon(3 * second)}}}}}},
@@ -124,7 +125,7 @@ func timeLines() map[string]timeCase {
 			deleted [versions 34+5.1^100] [versions 90.3+3.7^25] 1,500 versions
 			may be lost [possible 14+20] 11:59:58.000 and the next 2s
 			[14] 11:59:58 [34] 12:00:00 [54] 12:00:02 [74] 12:00:04 [94] 12:00:06`},
-		"torn": {torn, "Stores: 4; Consistent time: 12:00:00.000 2026-02-03 UTC; " +
+		"torn": {partial, "Stores: 4; Consistent time: 12:00:00.000 2026-02-03 UTC; " +
 			"Data is lost in: 2 tables; Data may be lost in: 1 key range; Transactions: Inconsistent", `
 			Time line 2026-02-03 UTC
 			[flag offered 14] consistent

@@ -298,13 +298,13 @@ func (v *view) setVerdict(p *Page, failed error) {
 		return
 	case slices.Contains(harmed, allData):
 		v.Mood, reservation = "error", "data is lost"
-	case txns != nil && txns.State == report.TxnsTorn:
+	case txns != nil && txns.State == report.TxnsPartial:
 		v.Mood, reservation = "error", "transactions are inconsistent"
 	case slices.Contains(harmed, someWrites):
 		reservation = "committed writes are lost"
 	case slices.Contains(harmed, maybeLastWrites):
 		reservation = "the last writes may be lost"
-	// No torn transaction was found, but there is evidence against the result, such as a lag.
+	// No partial transaction was found, but there is evidence against the result, such as a lag.
 	case !txns.Holds():
 		reservation = "transactions may be inconsistent"
 	case len(p.Lost) > 0:
@@ -321,7 +321,7 @@ func (v *view) setVerdict(p *Page, failed error) {
 	}
 	v.Verdict = sentence(strings.Trim(did+"; "+reservation, "; "))
 	// Choose the next step. The recommended choice comes first, if the plan is still a preview, or
-	// leaves transactions torn.
+	// leaves transactions partial.
 	if next := p.adviseOtherChoice(dry); next != nil {
 		v.Next = next
 		return
@@ -391,8 +391,9 @@ func (p *Page) adviseOtherChoice(isPreview bool) hint.Message {
 		return nil
 	}
 	txns := p.plan.Verdict()
-	curesTears := txns.Torn > 0 && best.Kind == choice.Consistent && recoverypoint.Cures(p.plan)
-	if !curesTears && (!isPreview || p.Command != "recover") {
+	curesPartial := txns.PartialCount > 0 && best.Kind == choice.Consistent &&
+		recoverypoint.Cures(p.plan)
+	if !curesPartial && (!isPreview || p.Command != "recover") {
 		return nil
 	}
 	return hint.Say("This is not the recommended choice. %s. Instead: %s",

@@ -18,7 +18,7 @@ import (
 // readT returns the request with the time at which a command reads rows. text is the value of --at.
 //
 // The value "consistent" is for surviving replicas that lag. If one region has the writes up to
-// 12:00, and another only those up to 11:58, a read at 12:00 can show torn transactions. So the
+// 12:00, and another only those up to 11:58, a read at 12:00 can show partial transactions. So the
 // planner finds the newest time at which no replica in dirs shows a lag, and readT explains that
 // choice. If some regions lack data even then, the request has that as a doubt.
 func (a *App) readT(ctx context.Context, text string, dirs []string) (r rowRequest, err error) {

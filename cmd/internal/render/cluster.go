@@ -90,17 +90,17 @@ func (s *screen) addTransactions(p *plan.Plan) {
 }
 
 // explainT says why --to-ts consistent has chosen its T. SetBy is the sign of a lagging replica
-// that has decided it. If that lag has torn no known transaction, --verbose also offers the command
-// without a rewind. It adds nothing for a T that the operator has typed.
+// that has decided it. If that lag has made no known transaction partial, --verbose also offers the
+// command without a rewind. It adds nothing for a T that the operator has typed.
 func (s *screen) explainT(d *term.Doc, p *plan.Plan) {
 	if !p.Consistent || p.ToTS == 0 || p.Consistency == nil || p.Consistency.SetBy == nil {
 		return
 	}
 	lag := p.Consistency.SetBy
 	d.Line("Recovery point: %s.", recoverypoint.Sign(lag))
-	if lag.Torn > 0 {
+	if lag.PartialCount > 0 {
 		d.Line("Without the rewind, at least %s partially committed.",
-			humanize.Count(lag.Torn, "transaction is", "transactions are"))
+			humanize.Count(lag.PartialCount, "transaction is", "transactions are"))
 	} else if _, differs := choice.RecommendInstead(p); !differs && s.WithT != nil {
 		d.Line("Only the rewind removes undetected partial transactions.")
 		const noRewind = ""
@@ -147,11 +147,11 @@ func (s *screen) addChecks(sum *repair.Overview, problems problemsByKind) {
 	p := sum.Plan
 	var d term.Doc
 	s.addNotes(&d, problems.notes)
-	// The locks may show a transaction that is torn at T or before. Warn of it if the plan's own
+	// The locks may show a transaction that is partial at T or before. Warn of it if the plan's own
 	// verdict has found nothing (Holds). Otherwise that verdict already warns.
-	if sum.Loss != nil && sum.Loss.TornAt != 0 && p.Consistency.Holds() {
+	if sum.Loss != nil && sum.Loss.PartialAt != 0 && p.Consistency.Holds() {
 		d.Item(term.Warning, "locks show a partially committed transaction at %s; "+
-			"see inspect --limits", sum.Loss.TornAt.RFC3339())
+			"see inspect --limits", sum.Loss.PartialAt.RFC3339())
 	}
 	// DroppedTails has a note for each file whose incomplete end is ignored.
 	const tailsShown = 1

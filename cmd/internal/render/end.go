@@ -64,7 +64,7 @@ func (r CommandInfo) Transactions(p *plan.Plan) *term.Doc {
 	d, c := new(term.Doc), p.Verdict()
 	// Partial transactions are said again: the rewind that cures them must precede the start.
 	isSaid := r.previewed != nil && slices.Equal(r.previewed.verdict, recoverypoint.Verdict(c)) &&
-		(c == nil || c.Torn == 0)
+		(c == nil || c.PartialCount == 0)
 	if isSaid {
 		r.addHistory(d, p)
 	} else {

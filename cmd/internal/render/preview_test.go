@@ -89,11 +89,11 @@ func TestDisasterFitsAScreen(t *testing.T) {
 		"!--verbose")
 }
 
-// "None" is a promise: transactions that are torn, or may be, are a loss.
+// "None" is a promise: transactions that are partial, or may be, are a loss.
 func TestNoneOnlyIfWhole(t *testing.T) {
 	for want, c := range map[string]report.Consistency{
 		"Data loss: none\n":           {State: report.TxnsWhole},
-		"certain  parts of committed": {State: report.TxnsTorn, Torn: 3},
+		"certain  parts of committed": {State: report.TxnsPartial, PartialCount: 3},
 		"possible  parts of transactio": {State: report.TxnsNotProvable,
 			Behind: report.Tables{Regions: 1}},
 	} {

@@ -26,7 +26,8 @@ func (r CommandInfo) Apply(p *plan.Plan, res *agent.Result) *term.Doc {
 	problems.damage = append(problems.damage, repairedDamage(res)...)
 	problems.notes = append(problems.notes, lostRecords(res)...)
 	loss, rewound := r.summarizeStore(res, p), repair.LossOf(res.Preview)
-	// The section on data loss prints this advice if a rewind would make torn transactions whole.
+	// The section on data loss prints this advice if a rewind would make partial transactions
+	// whole.
 	r.Consistent = hint.Words("collect and plan again, with --to-ts consistent")
 	causes := map[uint64]string{}
 	for i := range p.Regions {

@@ -17,7 +17,7 @@ import (
 )
 
 // This file words the verdict on transactions, a report.Consistency. It has three levels:
-//   - Torn counts the transactions that are known to be torn.
+//   - PartialCount counts the transactions that are known to be partial.
 //   - Holds says that nothing speaks against whole transactions.
 //   - Verified is stronger: it also needs a proof for each region with recent writes.
 
@@ -30,7 +30,7 @@ func (r CommandInfo) addTxnVerdict(d *term.Doc, p *plan.Plan, when string) {
 		return
 	}
 	mark := term.Warning
-	if c.Torn > 0 {
+	if c.PartialCount > 0 {
 		mark = term.Failed
 	} else if c.Verified() {
 		mark = term.OK
@@ -95,7 +95,7 @@ func (r CommandInfo) offerConsistent(d *term.Doc, p *plan.Plan, when string) {
 	switch {
 	case c.Outage != nil && choice.Recommend(c.Outage).Kind != choice.Consistent:
 		d = r.placeOfOffers(d)
-	case !r.leavesChoicesToCheck(), when != "" && c.Torn > 0: // the rewind is the next step
+	case !r.leavesChoicesToCheck(), when != "" && c.PartialCount > 0: // the rewind is the next step
 	case when == "" && r.WithT != nil: // addRecommendation prints the command
 		d = d.Verbose()
 	default:
@@ -154,9 +154,9 @@ func addReassurance(d *term.Doc, p *plan.Plan) {
 	d.Line("%sYou can continue, and check these tables later.", usual)
 }
 
-// offerProof gives the choices if no torn transaction was found, but some tables have no proof. The
-// operator can go on, or rewind to SafeTS: the newest time at which all replicas with recent writes
-// are proven complete. SafeTS is 0 if no such time can be used.
+// offerProof gives the choices if no partial transaction was found, but some tables have no proof.
+// The operator can go on, or rewind to SafeTS: the newest time at which all replicas with recent
+// writes are proven complete. SafeTS is 0 if no such time can be used.
 func (r CommandInfo) offerProof(d *term.Doc, p *plan.Plan, when string) {
 	c := p.Verdict()
 	if c.SafeTS == 0 {
@@ -192,7 +192,7 @@ func (r CommandInfo) offerT(d *term.Doc, t mvcc.TS, offer string) {
 	d.Command("%s", r.WithT(t.String()))
 }
 
-// addCheckSQL adds the SQL that looks for torn transactions in the tables in doubt.
+// addCheckSQL adds the SQL that looks for partial transactions in the tables in doubt.
 func addCheckSQL(d *term.Doc, p *plan.Plan) {
 	const most = 3
 	if p.Consistency == nil || len(p.Consistency.CheckSQL) == 0 {

@@ -62,8 +62,8 @@ func WithT(args []string, value string) hint.Message {
 // forceForAnotherT returns the flag --force with a list of problems, but without torn-transactions;
 // nil if no problem is left.
 func forceForAnotherT(list string) []string {
-	torn := new(problem.TornTransactions).Name()
-	names := slices.DeleteFunc(SplitList(list), func(name string) bool { return name == torn })
+	partial := new(problem.PartialTransactions).Name()
+	names := slices.DeleteFunc(SplitList(list), func(name string) bool { return name == partial })
 	if len(names) == 0 {
 		return nil
 	}

@@ -31,7 +31,7 @@ func TestPlainSwitches(t *testing.T) {
 	}
 }
 
-// Consent to torn transactions holds for one T, however it was typed.
+// Consent to partial transactions holds for one T, however it was typed.
 func TestWithT(t *testing.T) {
 	for typed, want := range map[string]string{
 		"--to-ts 5 -y dir":                      "dir --to-ts 7",

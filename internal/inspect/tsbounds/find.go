@@ -2,8 +2,8 @@
 // --limits.
 //
 // For example, a transaction has committed at 100 in one region, and another region has lost its
-// key. Only a rewind to a T below 100 removes that torn transaction. Find surveys the replicas and
-// the raft logs of each store, and gets the transactions from the planner.
+// key. Only a rewind to a T below 100 removes that partial transaction. Find surveys the replicas
+// and the raft logs of each store, and gets the transactions from the planner.
 package tsbounds
 
 import (

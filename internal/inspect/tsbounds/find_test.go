@@ -118,8 +118,9 @@ func TestLimitsNameWhatWasLeft(t *testing.T) {
 					}
 				}
 			}
-			if l.OldestLock == nil || l.OldestLock.Txn.StartTS != oldest || l.TornAt != 0 {
-				t.Errorf("oldest lock %+v, want %s; torn at %s", l.OldestLock, oldest, l.TornAt)
+			if l.OldestLock == nil || l.OldestLock.Txn.StartTS != oldest || l.PartialAt != 0 {
+				t.Errorf("oldest lock %+v, want %s; partial at %s", l.OldestLock, oldest,
+					l.PartialAt)
 			}
 		})
 	}
@@ -138,8 +139,8 @@ func hasLock(t *testing.T, s *scan.Store, start mvcc.TS) bool {
 
 // On stores that were killed one by one under load, all together, what is unfinished is what the
 // writer left on purpose or does not know the outcome of; everything else that is locked somewhere
-// is finished on the replica that has come furthest. No whole cluster is called torn, and no single
-// store of it either: a store applies in the order in which its leader did.
+// is finished on the replica that has come furthest. No consistent cluster is called inconsistent,
+// and no single store of it either: a store applies in the order in which its leader did.
 func TestLimitsOfWholeClusters(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range []string{"multi3-lost2", "multi3-merging-early", "multi3-merging-late",
@@ -197,13 +198,13 @@ func TestLimitsOfWholeClusters(t *testing.T) {
 			if open < 3 || len(locked) > 0 {
 				t.Errorf("%d of what was left is open; locked and not named: %v", open, locked)
 			}
-			if l.ByState[report.TxnTorn]+l.ByState[report.TxnIncomplete]+
-				l.ByState[report.TxnUnknown] > 0 || l.TornAt != 0 || len(l.Absent) > 0 {
-				t.Errorf("%v, torn at %s, absent %v", l.ByState, l.TornAt, l.Absent)
+			if l.ByState[report.TxnPartial]+l.ByState[report.TxnIncomplete]+
+				l.ByState[report.TxnUnknown] > 0 || l.PartialAt != 0 || len(l.Absent) > 0 {
+				t.Errorf("%v, partial at %s, absent %v", l.ByState, l.PartialAt, l.Absent)
 			}
 			for _, s := range stores {
-				if one := limitsOf(t, []*scan.Store{s}); one.TornAt != 0 {
-					t.Errorf("store %d alone is torn at %s: %+v", s.Ident.StoreID, one.TornAt,
+				if one := limitsOf(t, []*scan.Store{s}); one.PartialAt != 0 {
+					t.Errorf("store %d alone is partial at %s: %+v", s.Ident.StoreID, one.PartialAt,
 						one.Txns[0])
 				}
 			}
@@ -255,11 +256,11 @@ func TestLimitsNewestCommit(t *testing.T) {
 }
 
 // An asynchronous copy stopped earlier for one region than for the others, for each region in turn:
-// exactly those transactions are torn of which the logs or a lock of another region name a key in
-// it, and which had committed.
-func TestLimitsTornByACopy(t *testing.T) {
+// exactly those transactions are partial of which the logs or a lock of another region name a key
+// in it, and which had committed.
+func TestLimitsPartialByACopy(t *testing.T) {
 	fixtures.Long(t)
-	torn, incomplete := 0, 0
+	partial, incomplete := 0, 0
 	for _, c := range []struct {
 		name  string
 		store int
@@ -277,12 +278,12 @@ func TestLimitsTornByACopy(t *testing.T) {
 			}
 		}
 		for _, r := range s.LiveRegions() {
-			a, b := tornIn(t, s, r.ID, mvcc.TS(facts.T1), committed)
-			torn, incomplete = torn+a, incomplete+b
+			a, b := partialIn(t, s, r.ID, mvcc.TS(facts.T1), committed)
+			partial, incomplete = partial+a, incomplete+b
 		}
 	}
-	if torn < 100 || incomplete < 3 {
-		t.Errorf("%d torn, %d incomplete: the test shows little", torn, incomplete)
+	if partial < 100 || incomplete < 3 {
+		t.Errorf("%d partial, %d incomplete: the test shows little", partial, incomplete)
 	}
 }
 
@@ -310,8 +311,8 @@ func commits(t *testing.T, s *scan.Store) map[mvcc.TS]mvcc.TS {
 	return out
 }
 
-func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
-	committed map[mvcc.TS]mvcc.TS) (torn, incomplete int) {
+func partialIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
+	committed map[mvcc.TS]mvcc.TS) (partial, incomplete int) {
 	t.Helper()
 	finder := s.RegionFinder()
 	hides := func(user []byte, start mvcc.TS) bool {
@@ -361,12 +362,12 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 	for _, x := range l.Txns {
 		start := x.Txn.StartTS
 		switch x.State {
-		case report.TxnTorn:
+		case report.TxnPartial:
 			if commit := committed[start]; !named[start] || commit != x.CommitTS {
-				t.Errorf("region %d: %s is torn at %s; it committed at %s", region, start,
+				t.Errorf("region %d: %s is partial at %s; it committed at %s", region, start,
 					x.CommitTS, commit)
 			}
-			torn++
+			partial++
 			if lowest == 0 || x.CommitTS < lowest {
 				lowest = x.CommitTS
 			}
@@ -386,17 +387,17 @@ func tornIn(t *testing.T, s *scan.Store, region uint64, since mvcc.TS,
 			delete(named, start)
 		}
 	}
-	if l.TornAt != lowest || (lowest != 0) != strings.Contains(strings.Join(l.Words, "\n"),
+	if l.PartialAt != lowest || (lowest != 0) != strings.Contains(strings.Join(l.Words, "\n"),
 		"is proven to be inconsistent") {
-		t.Errorf("region %d: torn at %s, want %s: %v", region, l.TornAt, lowest, l.Words)
+		t.Errorf("region %d: partial at %s, want %s: %v", region, l.PartialAt, lowest, l.Words)
 	}
 	for start := range named {
 		if commit, ok := committed[start]; ok {
-			t.Errorf("region %d: the transaction of %s, committed at %s, is torn and not named",
+			t.Errorf("region %d: the transaction of %s, committed at %s, is partial and not named",
 				region, start, commit)
 		}
 	}
-	return torn, incomplete
+	return partial, incomplete
 }
 
 func TestLimitsOfStrangers(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 // choose T.
 //
 // For example, a transaction has committed at 100 in one region, and another region lacks its key.
-// The transaction is torn, so T must be below 100 (TornAt).
+// The transaction is partial, so T must be below 100 (PartialAt).
 type Limits struct {
 	Stores []StoreLimits `json:"stores"`
 	// Absent are stores that hold replicas of these regions and were not given.
@@ -34,10 +34,10 @@ type Limits struct {
 	// start_ts. ByState counts them.
 	Txns    []report.UnfinishedTxn  `json:"transactions"`
 	ByState map[report.TxnState]int `json:"transactions_by_state"`
-	// TornAt is the smallest commit_ts of a torn transaction: data at this T or later is proven to
-	// be incomplete. 0: no torn transaction was found, which proves nothing.
-	TornAt   mvcc.TS `json:"torn_at,omitempty"`
-	TornTime string  `json:"torn_time,omitempty"`
+	// PartialAt is the smallest commit_ts of a partial transaction: data at this T or later is
+	// proven to be incomplete. 0: no partial transaction was found, which proves nothing.
+	PartialAt   mvcc.TS `json:"torn_at,omitempty"`
+	PartialTime string  `json:"torn_time,omitempty"`
 	// LogFloor: the search of the raft logs has left out transactions with a lower start_ts.
 	// 0: it has left out none.
 	LogFloor mvcc.TS `json:"log_floor,omitempty"`
@@ -182,14 +182,14 @@ func (l *Limits) readDifferences(ctx context.Context, stores []rpc.Client) error
 	return nil
 }
 
-// setTxns sets Txns, ByState, TornAt and OldestLock.
+// setTxns sets Txns, ByState, PartialAt and OldestLock.
 func (l *Limits) setTxns(txns []report.UnfinishedTxn) {
 	l.Txns = txns
 	for i := range txns {
 		t := &txns[i]
 		l.ByState[t.State]++
-		if t.State == report.TxnTorn && (l.TornAt == 0 || t.CommitTS < l.TornAt) {
-			l.TornAt, l.TornTime = t.CommitTS, t.CommitTime
+		if t.State == report.TxnPartial && (l.PartialAt == 0 || t.CommitTS < l.PartialAt) {
+			l.PartialAt, l.PartialTime = t.CommitTS, t.CommitTime
 		}
 		if t.Locks > 0 && (l.OldestLock == nil || t.Txn.StartTS < l.OldestLock.Txn.StartTS) {
 			l.OldestLock = t
@@ -206,9 +206,9 @@ func (l *Limits) addConclusions(pd *report.PDReport, settled mvcc.TS) {
 		say("TiKV runs, so replicas differ and transactions are open; commits after %s were not "+
 			"checked for missing keys", settled.RFC3339())
 	}
-	if n := l.ByState[report.TxnTorn]; n > 0 {
+	if n := l.ByState[report.TxnPartial]; n > 0 {
 		say("T at or above %s (%s) is proven to be inconsistent: %s committed in one region and "+
-			"missing in another", l.TornAt, l.TornTime,
+			"missing in another", l.PartialAt, l.PartialTime,
 			humanize.Plural(n, "transaction is", "transactions are"))
 		say("an earlier T may be inconsistent, too, because not every partially committed " +
 			"transaction leaves a trace: recover and reset find a recovery point with " +

@@ -16,12 +16,12 @@ func TestLimitsOfTransactions(t *testing.T) {
 	at := func(start mvcc.TS) mvcc.TxnKey { return mvcc.TxnKey{StartTS: start} }
 	l := newLimits([]*survey{{Cut: 40}, {}, {Cut: 30}}, nil)
 	l.LogFloor = 3
-	l.setTxns([]report.UnfinishedTxn{{Txn: at(10), State: report.TxnTorn, CommitTS: 12},
+	l.setTxns([]report.UnfinishedTxn{{Txn: at(10), State: report.TxnPartial, CommitTS: 12},
 		{Txn: at(18), State: report.TxnIncomplete, Locks: 1},
 		{Txn: at(19), State: report.TxnPending, Locks: 1}, {Txn: at(5), State: report.TxnBehind}})
 	l.addConclusions(nil, 0)
-	if l.OldestLock == nil || l.OldestLock.Txn.StartTS != 18 || l.TornAt != 12 {
-		t.Errorf("oldest %+v, torn at %d", l.OldestLock, l.TornAt)
+	if l.OldestLock == nil || l.OldestLock.Txn.StartTS != 18 || l.PartialAt != 12 {
+		t.Errorf("oldest %+v, partial at %d", l.OldestLock, l.PartialAt)
 	}
 	words := strings.Join(l.Words, "\n")
 	for _, w := range []string{"T at or above 12", "1 transaction is committed in one region and " +

@@ -150,7 +150,7 @@ func (c *recommender) unfitProblem(p *plan.Plan, rewinds bool) *problem.StoresUn
 func (c *recommender) countPartialTxns() int {
 	if r := c.recovery; r != nil && r.planWithoutRewind != nil {
 		if v := r.planWithoutRewind.Verdict(); v != nil {
-			return int(v.Torn)
+			return int(v.PartialCount)
 		}
 	}
 	if past := c.LastRepair.LossSummary; past != nil && c.awaitsResume() {

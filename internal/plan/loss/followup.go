@@ -72,7 +72,7 @@ var problemsByFollowUp = map[FollowUp][]problem.Problem{
 	CheckCollectedRows:  {new(problem.SafePointAboveT), new(problem.UnknownSafePoint)},
 	RemoveImportedRows:  {new(problem.IngestedAfterT)},
 	CheckRawKeys:        {new(problem.RawData)},
-	CorrectTransactions: {new(problem.TornTransactions), new(problem.UnresolvedLocks)},
+	CorrectTransactions: {new(problem.PartialTransactions), new(problem.UnresolvedLocks)},
 	CompareReplicas: {new(problem.LogConflict), new(problem.MultiStore), new(problem.NotCommitted),
 		new(problem.OddReplica), new(problem.PartialRewind), new(problem.RegionDisagree)},
 	KeepCopy: {new(problem.NewerRelease)},

@@ -217,15 +217,15 @@ func TestUnfinishedTxns(t *testing.T) {
 			report.TxnUnknown, 0, "S elsewhere, p locked"},
 		{"async commit, one key has committed, one is missing",
 			[]*txnStore{{applied: both, commits: commits{"q": 12},
-				locks: locks{"p": put(true, "S", "q")}}}, nil, report.TxnTorn, 12,
+				locks: locks{"p": put(true, "S", "q")}}}, nil, report.TxnPartial, 12,
 			"S missing, p locked, q committed"},
 		{"committed, and what the log names is missing",
 			[]*txnStore{{applied: both, commits: commits{"p": 12},
-				logged: []loggedLock{logs("p", put(true, "S"), true)}}}, nil, report.TxnTorn, 12,
+				logged: []loggedLock{logs("p", put(true, "S"), true)}}}, nil, report.TxnPartial, 12,
 			"S missing, p committed"},
 		{"the same, of a primary", []*txnStore{
 			{applied: both, commits: commits{"S": 12},
-				logged: []loggedLock{logs("S", put(false), true)}}}, nil, report.TxnTorn, 12,
+				logged: []loggedLock{logs("S", put(false), true)}}}, nil, report.TxnPartial, 12,
 			"S committed, p missing"},
 		{"the same, but garbage collection has been there",
 			[]*txnStore{{applied: both, commits: commits{"p": 12},
@@ -236,11 +236,11 @@ func TestUnfinishedTxns(t *testing.T) {
 			[]*txnStore{{applied: both, commits: commits{"p": 12},
 				logged: []loggedLock{logs("p", put(true, "S"), true)}}},
 			&report.PDReport{SafePoint: 11},
-			report.TxnTorn, 12, "S missing, p committed"},
+			report.TxnPartial, 12, "S missing, p committed"},
 		{"committed here, rolled back there",
 			[]*txnStore{{applied: both, commits: commits{"p": 12},
 				rolled: map[string]bool{"S": true},
-				logged: []loggedLock{logs("S", put(false), true)}}}, nil, report.TxnTorn, 12,
+				logged: []loggedLock{logs("S", put(false), true)}}}, nil, report.TxnPartial, 12,
 			"S rolled-back, p committed"},
 		{"only the log names it, and it is finished",
 			[]*txnStore{{applied: both, commits: commits{"p": 12, "S": 12},
@@ -261,7 +261,7 @@ func TestUnfinishedTxns(t *testing.T) {
 			[]*txnStore{{store: 1, applied: map[uint64]uint64{1: 9}, commits: commits{"p": 12}},
 				{store: 2, applied: map[uint64]uint64{1: 8, 2: 8},
 					locks: locks{"p": put(true, "S")}}},
-			nil, report.TxnTorn, 12, "S missing, p committed (1 committed, 2 locked)"},
+			nil, report.TxnPartial, 12, "S missing, p committed (1 committed, 2 locked)"},
 		{"the commit waits in the log", []*txnStore{
 			{applied: both, locks: locks{"p": put(false)},
 				pending: commits{"p": 12}}}, nil, report.TxnBehind, 12,
@@ -322,7 +322,7 @@ func keysText(ks []report.TxnKeyAt) string {
 }
 
 // A running store may have been read just before it got the other key of a new commit.
-func TestRecentCommitOfRunningStoresIsNotTorn(t *testing.T) {
+func TestRecentCommitOfRunningStoresIsNotPartial(t *testing.T) {
 	s := &txnStore{applied: both, commits: map[string]mvcc.TS{"p": 12},
 		logged: []loggedLock{logs("p", put(true, "Q"), true)}}
 	for settled, want := range map[mvcc.TS]int{11: 0, 12: 1} {

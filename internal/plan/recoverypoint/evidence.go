@@ -10,7 +10,7 @@ import (
 
 // After a loss of stores, a surviving replica may lag: it stopped receiving log entries while the
 // cluster went on. Find looks for the newest time that all replicas have reached, so that a rewind
-// to it leaves no torn transaction. This file defines the input of Find.
+// to it leaves no partial transaction. This file defines the input of Find.
 
 // Evidence is what the reports say about the last writes that each replica has received.
 type Evidence struct {

@@ -48,16 +48,16 @@ func TestEveryCutOfSmallHistories(t *testing.T) {
 		each(run(first, protocols[0], 20, 0, false).ingest(), idle, false)
 	}
 	t.Logf("%+v", all)
-	if min(all.torn, all.named, all.completed, all.refused, all.kept, all.safe) == 0 &&
+	if min(all.partial, all.named, all.completed, all.refused, all.kept, all.safe) == 0 &&
 		!fixtures.Sampled() {
 		t.Errorf("the histories do not reach every case: %+v", all)
 	}
 }
 
-// tally counts the cases: all, with torn transactions, of these the ones that the plan proves,
-// those with locks that the plan commits, refused rewinds, transactions that a consistent T
-// keeps, and plans that name a safe time.
-type tally struct{ cases, torn, named, completed, refused, kept, safe int }
+// tally counts the cases: all, with partial transactions, of these the ones that the plan proves,
+// those with locks that the plan commits, refused rewinds, transactions that a consistent T keeps,
+// and plans that name a safe time.
+type tally struct{ cases, partial, named, completed, refused, kept, safe int }
 
 func (h *history) cuts() (out [][regions]int) {
 	for a := range len(h.logs[0]) + 1 {
@@ -94,8 +94,8 @@ func (s *survivor) plan(t *testing.T, o plan.Options, all bool) *plan.Plan {
 	return nil
 }
 
-// torn returns the transactions of which the result of a plan has some keys, and not all.
-func (s *survivor) torn(t *testing.T, p *plan.Plan) (out []*client) {
+// partial returns the transactions of which the result of a plan has some keys, and not all.
+func (s *survivor) partial(t *testing.T, p *plan.Plan) (out []*client) {
 	for _, c := range s.clients {
 		n, stuck := s.resolved(p, c)
 		if p.ToTS != 0 {
@@ -117,18 +117,18 @@ func (s *survivor) torn(t *testing.T, p *plan.Plan) (out []*client) {
 }
 
 // claims checks what a plan says against the truth.
-func (s *survivor) claims(t *testing.T, p *plan.Plan) (torn bool) {
-	c, truth := p.Consistency, s.torn(t, p)
+func (s *survivor) claims(t *testing.T, p *plan.Plan) (partial bool) {
+	c, truth := p.Consistency, s.partial(t, p)
 	fail := func(what string) { t.Fatalf("%s, T %s: %s: %+v", s, p.ToTS, what, c) }
 	switch {
-	case c.Torn > len(truth):
-		fail(fmt.Sprintf("only %d transactions are torn", len(truth)))
+	case c.PartialCount > len(truth):
+		fail(fmt.Sprintf("only %d transactions are partial", len(truth)))
 	case len(truth) > 0 && c.State == report.TxnsWhole:
-		fail("torn, and called whole")
+		fail("partial, and called whole")
 	case len(truth) > 0 && s.steady() && c.Holds():
-		fail("torn, and nothing speaks against it")
+		fail("partial, and nothing speaks against it")
 	case len(truth) > 0 && c.Verified() && (s.rhythm != idle || s.halfLocked()):
-		fail("torn, and called verified")
+		fail("partial, and called verified")
 	case c.Proven > s.trueT() && !c.Unanswered:
 		fail(fmt.Sprintf("the true T is %s", s.trueT()))
 	}
@@ -174,8 +174,8 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 	s.claims(t, s.plan(t, plan.Options{}, false))
 	p := s.plan(t, plan.Options{}, true)
 	all.cases++
-	all.torn += replicastate.Btoi(s.claims(t, p))
-	all.named += replicastate.Btoi(p.Consistency.Torn > 0)
+	all.partial += replicastate.Btoi(s.claims(t, p))
+	all.named += replicastate.Btoi(p.Consistency.PartialCount > 0)
 	all.completed += replicastate.Btoi(p.Consistency.Completed > 0)
 
 	for _, c := range s.clients {
@@ -184,8 +184,8 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 		refused := slices.ContainsFunc(at.Blocking(), func(j problem.Record) bool {
 			return j.Name == "torn-transactions"
 		})
-		if since := p.Consistency.TornSince; refused != (since != 0 && since <= c.commit) {
-			t.Fatalf("%s: torn since %s, and T %s refused: %t", s, since, c.commit, refused)
+		if since := p.Consistency.PartialSince; refused != (since != 0 && since <= c.commit) {
+			t.Fatalf("%s: partial since %s, and T %s refused: %t", s, since, c.commit, refused)
 		}
 		all.refused += replicastate.Btoi(refused)
 	}
@@ -203,7 +203,7 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 	} else if s.steady() && found.ToTS != 0 {
 		s.judgeT(t, s.plan(t, plan.Options{Consistent: true}, true), all)
 	}
-	if s.halfLocked() && slices.Contains(s.torn(t, found), s.clients[0]) {
+	if s.halfLocked() && slices.Contains(s.partial(t, found), s.clients[0]) {
 		t.Fatalf("%s: T %s keeps a part of the large transaction", s, found.ToTS)
 	}
 	if safe := found.Consistency.SafeTS; safe != 0 && s.rhythm != idle {
@@ -221,9 +221,9 @@ func (s *survivor) judgeOffer(t *testing.T, offered mvcc.TS) {
 	for _, a := range s.report(0).Activity {
 		end = max(end, a.Mark)
 	}
-	torn := s.claims(t, s.plan(t, plan.Options{ToTS: offered}, true))
-	if offered > recoverypoint.Before(end, 6*time.Second) || torn && s.steady() {
-		t.Fatalf("%s: the offered T is %s, the end %s; torn: %t", s, offered, end, torn)
+	partial := s.claims(t, s.plan(t, plan.Options{ToTS: offered}, true))
+	if offered > recoverypoint.Before(end, 6*time.Second) || partial && s.steady() {
+		t.Fatalf("%s: the offered T is %s, the end %s; partial: %t", s, offered, end, partial)
 	}
 }
 

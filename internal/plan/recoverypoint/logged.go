@@ -17,13 +17,13 @@ import (
 // maxKeys is how many keys of logged transactions a report or an answer names.
 const maxKeys = 10_000
 
-// Logged collects evidence of torn transactions from the raft logs of one store, for its report.
+// Logged collects evidence of partial transactions from the raft logs of one store, for its report.
 //
 // A prewritten lock names other keys of its transaction: the primary key, and with async commit the
 // secondaries. Say the log of region 5 has the prewrite and the commit of key a, and the lock names
 // the primary key x in region 9. If region 9 has neither a record nor a lock of that transaction at
-// x, the transaction is torn. So Logged keeps, for each committed transaction, the named keys that
-// lie in other regions.
+// x, the transaction is partial. So Logged keeps, for each committed transaction, the named keys
+// that lie in other regions.
 //
 // Call Prewrite and Commit in log order, one region after the other, and then Txns. If there are
 // too many transactions, Logged keeps a sample. The zero value is empty.

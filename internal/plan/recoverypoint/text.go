@@ -45,7 +45,7 @@ func describeState(c *report.Consistency) []string {
 		return []string{ifIdle + tableNames(c.Idle), "all other regions are proven to be complete"}
 	case c.State == report.TxnsNotProvable:
 		return append([]string{"not verified: " + obstacles[0]}, obstacles[1:]...)
-	default: // report.TxnsTorn: the first obstacle begins with "INCONSISTENT"
+	default: // report.TxnsPartial: the first obstacle begins with "INCONSISTENT"
 		return obstacles
 	}
 }
@@ -58,14 +58,14 @@ func describeObstacles(c *report.Consistency) (out []string) {
 			out = append(out, fmt.Sprintf(format, args...))
 		}
 	}
-	sayIf(c.Torn > 0, "INCONSISTENT: since %s, at least %s partially committed in: %s",
-		c.TornSinceTime, humanize.Plural(c.Torn, "transaction is", "transactions are"),
-		tableNames(c.TornIn))
+	sayIf(c.PartialCount > 0, "INCONSISTENT: since %s, at least %s partially committed in: %s",
+		c.PartialSinceTime, humanize.Plural(c.PartialCount, "transaction is", "transactions are"),
+		tableNames(c.PartialIn))
 	sayIf(c.Incomplete.Regions > 0, "%s", Lost(c))
 	sayIf(c.GivenUp.Regions > 0, "rows are discarded, or chosen without proof, in: %s",
 		tableNames(c.GivenUp))
 	// Behind tables show a sign of lag.
-	sayIf(c.Torn == 0 && c.Behind.Regions > 0, "replicas stopped at different times. "+
+	sayIf(c.PartialCount == 0 && c.Behind.Regions > 0, "replicas stopped at different times. "+
 		"Transactions after %s may be partially committed in: %s", c.Time, tableNames(c.Behind))
 	sayIf(c.Silent.Regions > 0, "%s", Suspicion(c))
 	sayIf(c.Stuck > 0,

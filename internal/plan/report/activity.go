@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the lines of a report that show until when each replica was written. From them,
-// package recoverypoint finds a time at which no transaction is torn.
+// package recoverypoint finds a time at which no transaction is partial.
 
 // Activity tells when a replica was last written. A report has such a line only for replicas with
 // recent writes, and for those whose raft log is not Quiet.
@@ -74,7 +74,7 @@ const (
 
 // LoggedTxn is a committed transaction whose prewrites are still in a raft log. Commit records name
 // no other keys, but prewrites do: the primary, and the secondaries of an async commit. If one of
-// these keys has neither a record nor a lock, the transaction is torn.
+// these keys has neither a record nor a lock, the transaction is partial.
 type LoggedTxn struct {
 	Kind     string  `json:"kind"` // LineTxn
 	StoreID  uint64  `json:"store_id"`

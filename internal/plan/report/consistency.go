@@ -14,9 +14,11 @@ type Wholeness string
 const (
 	// TxnsWhole: the result is proven to have all keys of each transaction, or none.
 	TxnsWhole Wholeness = "whole"
-	// TxnsTorn: a transaction is proven to have committed at one key, and to be missing at another.
-	TxnsTorn Wholeness = "torn"
-	// TxnsNotProvable: no torn transaction was found, and the files cannot show that there is none.
+	// TxnsPartial: a transaction is proven to have committed at one key, and to be missing at
+	// another.
+	TxnsPartial Wholeness = "torn"
+	// TxnsNotProvable: no partial transaction was found, and the files cannot show that there is
+	// none.
 	TxnsNotProvable Wholeness = "not-provable"
 )
 
@@ -24,9 +26,9 @@ const (
 // them whole. docs/internals/consistency.md explains what is provable.
 //
 // A kept replica may lack the last writes of its region. Suppose that the replica of region A ends
-// at 12:00:00, and that of B at 12:00:05. A transaction that wrote to both at 12:00:03 is torn, and
-// a rewind to 12:00:00 deletes its keys in B. But the files often cannot tell whether A lags, or
-// just got no more writes. So there are three candidates for T. Each trusts fewer replicas to be
+// at 12:00:00, and that of B at 12:00:05. A transaction that wrote to both at 12:00:03 is partial,
+// and a rewind to 12:00:00 deletes its keys in B. But the files often cannot tell whether A lags,
+// or just got no more writes. So there are three candidates for T. Each trusts fewer replicas to be
 // complete without a proof:
 //
 //	time    trusts idle replicas  trusts recently written replicas
@@ -39,14 +41,14 @@ type Consistency struct {
 	// State is the summary. The methods Holds and Verified give finer grades.
 	State Wholeness `json:"state"`
 
-	// The torn transactions.
+	// The partial transactions.
 
-	// Torn counts the transactions that are proven to be torn; there may be more. TornSince is
-	// their oldest commit_ts. TornIn has their missing keys.
-	Torn          int     `json:"torn_transactions"`
-	TornSince     mvcc.TS `json:"torn_since_ts,omitempty"`
-	TornSinceTime string  `json:"torn_since_time,omitempty"`
-	TornIn        Tables  `json:"torn_in,omitzero"`
+	// PartialCount counts the transactions that are proven to be partial; there may be more.
+	// PartialSince is their oldest commit_ts. PartialIn has their missing keys.
+	PartialCount     int     `json:"torn_transactions"`
+	PartialSince     mvcc.TS `json:"torn_since_ts,omitempty"`
+	PartialSinceTime string  `json:"torn_since_time,omitempty"`
+	PartialIn        Tables  `json:"torn_in,omitzero"`
 	// Partial lists them, the oldest first. It omits those that only an earlier repair has seen.
 	Partial []PartialTxn `json:"partial_transactions,omitempty"`
 
@@ -131,7 +133,7 @@ type Consistency struct {
 
 	// Details for messages. They do not affect State.
 
-	// CheckSQL has an ADMIN CHECK TABLE for each table of TornIn, Behind, Silent, Unproven and
+	// CheckSQL has an ADMIN CHECK TABLE for each table of PartialIn, Behind, Silent, Unproven and
 	// Sampled that the schema names. Users' tables come first.
 	CheckSQL []string `json:"check_sql,omitempty"`
 	// Written are the tables that the message about lost writes names. They were written shortly
@@ -174,7 +176,7 @@ func (p *Price) IsFree() bool { return p.Commits+p.Rows+p.IndexEntries+p.RawEntr
 
 // InDoubt returns the ids of the tables whose rows and indexes may differ.
 func (c *Consistency) InDoubt() []int64 {
-	return slices.Concat(c.TornIn.IDs, c.Behind.IDs, c.Silent.IDs, c.Unproven.IDs, c.Sampled.IDs,
+	return slices.Concat(c.PartialIn.IDs, c.Behind.IDs, c.Silent.IDs, c.Unproven.IDs, c.Sampled.IDs,
 		c.Incomplete.IDs, c.GivenUp.IDs)
 }
 
@@ -193,7 +195,7 @@ func (c *Consistency) Verified() bool {
 	return c == nil || c.Holds() && c.Unproven.Regions == 0 && c.Sampled.Regions == 0
 }
 
-// Holds tells whether nothing shows that a transaction may be torn. Unlike Verified, it accepts
+// Holds tells whether nothing shows that a transaction may be partial. Unlike Verified, it accepts
 // Unproven tables, whose replicas could lag without a sign. It is true if c is nil.
 func (c *Consistency) Holds() bool {
 	return c == nil || c.HoldsWithoutGC() && !c.Collected
@@ -205,7 +207,7 @@ func (c *Consistency) HoldsWithoutGC() bool {
 	if c == nil {
 		return true
 	}
-	brokenTxns := c.Torn != 0 || c.Stuck != 0
+	brokenTxns := c.PartialCount != 0 || c.Stuck != 0
 	mayLag := c.Behind.Regions != 0 || c.Silent.Regions != 0
 	lacksRows := c.Incomplete.Regions != 0 || c.GivenUp.Regions != 0
 	lacksEvidence := c.Unanswered || c.NoEvidence

@@ -7,8 +7,8 @@ type Lag struct {
 	// In names the tables of the replica that shows the sign. It is empty if an entire store shows
 	// it.
 	In Tables `json:"in,omitzero"`
-	// Torn counts the transactions that are proven to be torn without a rewind.
-	Torn int `json:"torn_without_rewind"`
+	// PartialCount counts the transactions that are proven to be partial without a rewind.
+	PartialCount int `json:"torn_without_rewind"`
 }
 
 // LagSign is how a replica, or a store, shows that it may lack writes.

@@ -25,9 +25,9 @@ type TxnState string
 
 // The states of a transaction, the worst first.
 const (
-	// TxnTorn: the transaction committed at one key, but another key that it had prewritten has
+	// TxnPartial: the transaction committed at one key, but another key that it had prewritten has
 	// neither a record nor a lock.
-	TxnTorn TxnState = "torn"
+	TxnPartial TxnState = "torn"
 	// TxnUnknown: the evidence is on other stores.
 	TxnUnknown TxnState = "unknown"
 	// TxnIncomplete: some keys are locked, and other keys of the transaction have neither a record
@@ -46,7 +46,7 @@ const (
 	TxnBehind TxnState = "behind"
 )
 
-var txnStates = []TxnState{TxnTorn, TxnUnknown, TxnIncomplete, TxnCommitted, TxnPending,
+var txnStates = []TxnState{TxnPartial, TxnUnknown, TxnIncomplete, TxnCommitted, TxnPending,
 	TxnRolledBack, TxnPessimistic, TxnBehind}
 
 // TxnStates lists all states, the worst first.
@@ -54,7 +54,7 @@ func TxnStates() []TxnState { return slices.Clone(txnStates) }
 
 // UnfinishedTxn is one transaction that is not finished everywhere.
 //
-// Invariant: CommitTS ≠ 0 ⇔ State is TxnTorn, TxnCommitted, or TxnBehind of a committed one.
+// Invariant: CommitTS ≠ 0 ⇔ State is TxnPartial, TxnCommitted, or TxnBehind of a committed one.
 type UnfinishedTxn struct {
 	Txn        mvcc.TxnKey `json:"transaction"`
 	State      TxnState    `json:"state"`

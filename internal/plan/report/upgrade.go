@@ -42,7 +42,7 @@ func (s *StoreReport) upgrade() error {
 }
 
 // HasActivity tells whether the report has "activity" and "txn" lines. The planner needs them to
-// find lagging replicas and torn transactions.
+// find lagging replicas and partial transactions.
 func (s *StoreReport) HasActivity() bool { return s.Format >= 3 }
 
 // retiredOutage has the field of Outage that nothing sets or reads. Stored plans have it, and their

@@ -33,9 +33,9 @@ type Preview struct {
 	// Unreadable are the rows whose values at T cannot be read, by region.
 	Unreadable rewrite.LostValues
 	// RewoundBefore is nil unless an earlier rewind has deleted versions that were visible at T.
-	RewoundBefore *problem.RewoundBefore
-	Locks         []rewrite.LockLine
-	TornCommits   []mvcc.TS `json:",omitempty"` // see rewrite.LockEdit
+	RewoundBefore  *problem.RewoundBefore
+	Locks          []rewrite.LockLine
+	PartialCommits []mvcc.TS `json:"TornCommits,omitempty"` // see rewrite.LockEdit
 
 	FilesLive, FilesToRewrite int
 	SpaceNeeded               int64
@@ -86,7 +86,7 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 	r.FilesKept = est.FilesLive
 	p := &Preview{Rewind: r, All: effect.Tally, Served: effect.Served,
 		Unreadable: effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
-		FilesToRewrite: est.FilesToRewrite, TornCommits: effect.Locks.TornCommits,
+		FilesToRewrite: est.FilesToRewrite, PartialCommits: effect.Locks.PartialCommits,
 		SpaceNeeded: est.Space + change.Raft.Bytes() + sc.kept.NewBytes, SpaceFree: -1,
 		SpaceHeld: sc.kept.HeldBytes, LongBytes: effect.LongBytes + sc.entryBytes}
 	// Forecast the remaining work, in sc.work, and convert it to a duration. est.Ahead counts the

@@ -21,8 +21,8 @@ type earlierPlan struct {
 
 // addEarlierRepairs copies two facts from the backups of earlier repairs into the report:
 //   - FailedBefore: the stores that these repairs have given up. If one returns, its data are old.
-//   - Earlier: why transactions may be torn after the last repair. That repair has removed evidence
-//     such as the lost peers, so a new plan could take the cluster for sound.
+//   - Earlier: why transactions may be partial after the last repair. That repair has removed
+//     evidence such as the lost peers, so a new plan could take the cluster for sound.
 //
 // It also sets c.repaired if a repair has changed the store. It cannot see a repair whose backup
 // was discarded. An unreadable backup becomes a problem of the report.
@@ -60,8 +60,8 @@ func (c *collector) addEarlierRepairs(repairs []*journal.Tx) error {
 	return nil
 }
 
-// doubt returns why transactions may be torn or missing after the plan. It returns nil if they are
-// verified to be whole, and lost stores cannot have had others. A plan without a Consistency
+// doubt returns why transactions may be partial or missing after the plan. It returns nil if they
+// are verified to be whole, and lost stores cannot have had others. A plan without a Consistency
 // counts as verified only if it is a rewind.
 func (p *earlierPlan) doubt() *report.Consistency {
 	mayMissCommits := p.Consistency != nil && p.Consistency.Outage != nil &&

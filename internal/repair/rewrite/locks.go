@@ -20,8 +20,8 @@ type LockEdit struct {
 	Rows   int64 // deleted default-CF rows
 	counts tallies
 	Lines  []LockLine
-	// TornCommits are the commit_ts of the committed locks whose transaction lacks a key.
-	TornCommits []mvcc.TS
+	// PartialCommits are the commit_ts of the committed locks whose transaction lacks a key.
+	PartialCommits []mvcc.TS
 	// lineIndex has the index in Lines for each decision and reason. count maintains both.
 	lineIndex map[LockLine]int
 	// spools has the new records, by column family.
@@ -113,8 +113,9 @@ func (e *LockEdit) add(d txn.LockDecision) error {
 	switch {
 	case d.Act == txn.Commit:
 		t.LocksCommitted++
-		if n := len(e.TornCommits); d.LacksKey && (n == 0 || e.TornCommits[n-1] != d.CommitTS) {
-			e.TornCommits = append(e.TornCommits, d.CommitTS)
+		n := len(e.PartialCommits)
+		if d.LacksKey && (n == 0 || e.PartialCommits[n-1] != d.CommitTS) {
+			e.PartialCommits = append(e.PartialCommits, d.CommitTS)
 		}
 		if err := e.countRowOfLock(&t.Tally, e.last, d.Record()); err != nil {
 			return err

@@ -54,7 +54,8 @@ func New(p *plan.Plan, e Evidence) *loss.Summary {
 	problems := slices.Concat(p.Problems, e.Problems)
 	s.Tables, s.Missing = orLossesOfProblems(s.Tables, problems), findPeriod(p)
 	if c := p.Verdict(); c != nil {
-		s.PartialTxns, s.MayBePartial, s.MayBeCollected = c.Torn, !c.HoldsWithoutGC(), c.Collected
+		s.PartialTxns, s.MayBePartial, s.MayBeCollected =
+			c.PartialCount, !c.HoldsWithoutGC(), c.Collected
 	}
 	for _, found := range p.Problems {
 		var ingested problem.IngestedAfterT

@@ -114,7 +114,7 @@ func TestPeriod(t *testing.T) {
 func TestAcceptedProblems(t *testing.T) {
 	p := planOf()
 	p.Problems = problem.Describe([]problem.Problem{new(problem.LostSchema),
-		new(problem.TornTransactions)})
+		new(problem.PartialTransactions)})
 	p.Forced = []string{"lost-schema", "empty-region", "unreadable-rows"}
 	ofStore := problem.Describe([]problem.Problem{&problem.UnreadableRows{Store: 4}})
 	s := New(p, Evidence{Problems: ofStore})

@@ -114,7 +114,7 @@ func (c Choice) StaysWrong() *report.Consistency {
 // precedesAllSigns tells whether the recovery point of a rewind is before each known sign of lag.
 func (c Choice) precedesAllSigns() bool {
 	if v := c.StaysWrong(); v != nil {
-		return v.Torn+v.Behind.Regions+v.Silent.Regions == 0
+		return v.PartialCount+v.Behind.Regions+v.Silent.Regions == 0
 	}
 	return c.basis.Silent.Regions == 0
 }
@@ -134,7 +134,7 @@ func Decide(f Facts, dryRun func(RecoverFlags) DryRun) []Choice {
 		return []Choice{keep}
 	}
 	if f.Repaired && !keep.changesStores() {
-		// Do not repair again just for torn transactions. If TiKV has run since, a rewind would
+		// Do not repair again just for partial transactions. If TiKV has run since, a rewind would
 		// delete all new commits. If resume is still to come, the operator has just chosen a time.
 		return []Choice{keep}
 	}
@@ -222,7 +222,7 @@ func acceptHarmless(c Choice, dryRun func(RecoverFlags) DryRun) Choice {
 	for {
 		i := slices.IndexFunc(c.Refusals, func(p problem.Record) bool {
 			isHarmless := isResumingJob(p) || isOldPD(p) && c.hasRecentPD() ||
-				isTorn(p) && c.Kind == Short
+				isPartial(p) && c.Kind == Short
 			return isHarmless && !slices.Contains(c.Forced(), p.Name)
 		})
 		if i < 0 {
@@ -235,7 +235,7 @@ func acceptHarmless(c Choice, dryRun func(RecoverFlags) DryRun) Choice {
 
 func isOldPD(p problem.Record) bool { return p.Name == new(problem.PDBehindStore).Name() }
 
-func isTorn(p problem.Record) bool { return p.Name == new(problem.TornTransactions).Name() }
+func isPartial(p problem.Record) bool { return p.Name == new(problem.PartialTransactions).Name() }
 
 // hasRecentPD tells whether PD and the recovery point are both within the ten minutes that TiDB
 // keeps at least. The safe point that PD has missed is then below the recovery point.
@@ -252,8 +252,9 @@ func isResumingJob(p problem.Record) bool {
 	return job.Resumes
 }
 
-// prefersRewind tells whether a rewind stays recommended after its dry run. It does if a tear is
-// proven, and some flag lets it run. Otherwise it must not risk more than it prevents.
+// prefersRewind tells whether a rewind stays recommended after its dry run. It does if a partial
+// transaction is proven, and some flag lets it run. Otherwise it must not risk more than it
+// prevents.
 func prefersRewind(keep, rewind Choice) bool {
 	if keep.isNoRepair() {
 		return true // there is no other repair
@@ -274,7 +275,7 @@ func prefersRewind(keep, rewind Choice) bool {
 		}
 		return true
 	}
-	return keep.StaysWrong().Torn > 0 || !slices.ContainsFunc(added, risksRows)
+	return keep.StaysWrong().PartialCount > 0 || !slices.ContainsFunc(added, risksRows)
 }
 
 // mayPassGC tells whether anything shows that the T of a rewind is below the unknown safe point: T

@@ -26,8 +26,9 @@ func ago(d time.Duration) mvcc.TS { return recoverypoint.Before(end, d) }
 func planned(v report.Consistency) DryRun {
 	v.Newest = end
 	v.Outage = cmp.Or(v.Outage,
-		&report.Outage{Stopped: end, Newest: end, ConsistentTS: v.TS, LagIsProven: v.Torn > 0,
-			Consistent: report.Tradeoff{Cures: int64(v.Torn)}})
+		&report.Outage{Stopped: end, Newest: end, ConsistentTS: v.TS,
+			LagIsProven: v.PartialCount > 0,
+			Consistent:  report.Tradeoff{Cures: int64(v.PartialCount)}})
 	return DryRun{Plan: &plan.Plan{Final: true, Consistency: &v,
 		Stores: []plan.StorePlan{{Rewind: true}}}}
 }
@@ -59,16 +60,16 @@ func screen(all []Choice) string {
 	return said
 }
 
-// Whatever the rewind meets, both choices are shown, with the tears and the price.
+// Whatever the rewind meets, both choices are shown, with the partial transactions and the price.
 func TestNoChoiceIsDropped(t *testing.T) {
 	const keep, rewind = "recover", "recover --to-ts consistent"
 	index := &problem.JobAtT{Resumes: true,
 		Jobs: []tidb.Job{{Kind: tidb.JobDDL, ID: 7, Action: "ADD INDEX"}}}
 	restore := &problem.JobAtT{Jobs: []tidb.Job{{Kind: tidb.JobRestore}}}
 	for name, c := range map[string]struct {
-		dryRun           func(RecoverFlags) DryRun
-		ifUnsure, ifTorn string
-		saysIfUnsure     string
+		dryRun              func(RecoverFlags) DryRun
+		ifUnsure, ifPartial string
+		saysIfUnsure        string
 	}{
 		"nothing": {rewindMeets(nil), rewind, rewind,
 			"undetected partial"},
@@ -90,18 +91,18 @@ func TestNoChoiceIsDropped(t *testing.T) {
 		"a fatal problem": {rewindMeets(nil, &problem.PlanFault{}), keep, keep, "because of"},
 		"an error":        {rewindMeets(errors.New("no way")), keep, keep, "would fail: no way"},
 	} {
-		for torn, want := range []string{c.ifUnsure, c.ifTorn} {
-			plain := planned(report.Consistency{TS: ago(2 * time.Second), Torn: torn})
-			plain.Plan.Verdict().Outage.Unsynced = torn == 0 // or no rewind is recommended
+		for partial, want := range []string{c.ifUnsure, c.ifPartial} {
+			plain := planned(report.Consistency{TS: ago(2 * time.Second), PartialCount: partial})
+			plain.Plan.Verdict().Outage.Unsynced = partial == 0 // or no rewind is recommended
 			all := Decide(Facts{Plain: plain}, c.dryRun)
 			described := Describe(all, commandOf)
 			if len(all) != 2 || described[1].Command != want || described[0].Advised {
-				t.Fatalf("%s, %d torn: %+v, want %q last", name, torn, described, want)
+				t.Fatalf("%s, %d partial: %+v, want %q last", name, partial, described, want)
 			}
-			says := []string{c.saysIfUnsure, "1 transaction stays partially committed"}[torn]
+			says := []string{c.saysIfUnsure, "1 transaction stays partially committed"}[partial]
 			for _, words := range []string{says, "5 commits, the last 2s"} {
 				if got := screen(all); !strings.Contains(got, words) {
-					t.Errorf("%s, %d torn: want %q in %s", name, torn, words, got)
+					t.Errorf("%s, %d partial: want %q in %s", name, partial, words, got)
 				}
 			}
 		}
@@ -109,7 +110,7 @@ func TestNoChoiceIsDropped(t *testing.T) {
 }
 
 func TestKinds(t *testing.T) {
-	sound := planned(report.Consistency{TS: ago(time.Second), Torn: 1})
+	sound := planned(report.Consistency{TS: ago(time.Second), PartialCount: 1})
 	sound.Plan.Stores = nil
 	suspected := planned(report.Consistency{SilentSince: ago(time.Hour)})
 	for name, c := range map[string]struct {

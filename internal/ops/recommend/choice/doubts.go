@@ -57,7 +57,7 @@ func lagBegins(c *report.Consistency) mvcc.TS {
 var lagCauses = []replicastate.LossCause{replicastate.LossStores, replicastate.LossEntries,
 	replicastate.LossRaftLog,
 	replicastate.LossOldReplica, replicastate.LossEarlier, replicastate.LossSkewed,
-	replicastate.LossTorn, replicastate.LossOutcome}
+	replicastate.LossPartialTxn, replicastate.LossOutcome}
 
 // SuspectedLags returns the ranges that check suspects of missing the writes after their Since. p
 // must keep all commits. The result is nil if p has no loss statement, or no verdict.
@@ -86,7 +86,7 @@ func withoutAccepted(p *plan.Plan, lags *plan.Losses) *plan.Losses {
 	if lags != nil && slices.ContainsFunc(p.Loss().Ranges, isOfEarlierRepair) {
 		lags.Ranges = slices.DeleteFunc(lags.Ranges, func(r plan.LossRange) bool {
 			return isOfEarlierRepair(r) || r.Cause == replicastate.LossOutcome ||
-				r.Cause == replicastate.LossTorn
+				r.Cause == replicastate.LossPartialTxn
 		})
 	}
 	return lags
@@ -129,7 +129,7 @@ const HistoryCaption = "List the transactions that may be partially committed"
 // a sign of lag. It returns nil if there are none.
 func HistoryFlags(p *plan.Plan) []hint.Arg {
 	c := p.Verdict()
-	if c == nil || c.Torn+c.Behind.Regions+c.Silent.Regions == 0 {
+	if c == nil || c.PartialCount+c.Behind.Regions+c.Silent.Regions == 0 {
 		return nil
 	}
 	since, until := lagBegins(c), cmp.Or(p.ToTS, c.Newest)

@@ -113,7 +113,8 @@ func RecommendInstead(p *plan.Plan) (r Recommendation, differs bool) {
 func mayPreferRewind(p *plan.Plan) bool {
 	c := p.Verdict()
 	risksRows := func(name string) bool { return name != new(problem.JobAtT).Name() }
-	return recoverypoint.Cures(p) && (c.Torn > 0 || !slices.ContainsFunc(c.Refusals, risksRows))
+	return recoverypoint.Cures(p) &&
+		(c.PartialCount > 0 || !slices.ContainsFunc(c.Refusals, risksRows))
 }
 
 // Explain returns the reason as sentences without the last full stop; "" if there is none. They

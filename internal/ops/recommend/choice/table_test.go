@@ -73,9 +73,9 @@ func TestRecommend(t *testing.T) {
 }
 
 func TestShortRewindAcceptsOlderPartialTransactions(t *testing.T) {
-	plain := planned(report.Consistency{TS: ago(time.Hour), Torn: 1, Outage: &report.Outage{
+	plain := planned(report.Consistency{TS: ago(time.Hour), PartialCount: 1, Outage: &report.Outage{
 		Newest: end, Unsynced: true, ConsistentTS: ago(time.Hour), ShortTS: ago(time.Second)}})
-	all := Decide(Facts{Plain: plain}, rewindMeets(nil, &problem.TornTransactions{}))
+	all := Decide(Facts{Plain: plain}, rewindMeets(nil, &problem.PartialTransactions{}))
 	want := "recover --to-ts " + ago(time.Second).String() + " --force=torn-transactions"
 	if got := commandOf(all[len(all)-1]).String(); got != want {
 		t.Errorf("%s, want %s", got, want)

@@ -42,9 +42,9 @@ func (c Choice) Offer(change string) string {
 		effect = "rewind to before a suspected lag, and delete " + c.Price.String()
 	} else if c.Kind != KeepAll {
 		effect = "rewind, and delete " + c.Price.String()
-	} else if v := c.StaysWrong(); v != nil && v.Torn > 0 {
+	} else if v := c.StaysWrong(); v != nil && v.PartialCount > 0 {
 		effect = "keep all commits, and at least " +
-			humanize.Count(v.Torn, "partial transaction", "partial transactions")
+			humanize.Count(v.PartialCount, "partial transaction", "partial transactions")
 	}
 	switch {
 	case c.isNoRepair():
@@ -93,17 +93,17 @@ func (c Choice) listWarnings(hasOthers bool) (warnings []string) {
 		warnings = append(warnings, "the command rewinds only if the stopped stores show a "+
 			"replication lag. Its preview states the data loss")
 	}
-	if v := c.StaysWrong(); v != nil && v.Torn > 0 {
+	if v := c.StaysWrong(); v != nil && v.PartialCount > 0 {
 		warnings = append(warnings, "after the command, at least "+
-			humanize.Count(v.Torn, "transaction stays", "transactions stay")+
-			" partially committed, and data INCONSISTENT, in "+v.TornIn.Names)
+			humanize.Count(v.PartialCount, "transaction stays", "transactions stay")+
+			" partially committed, and data INCONSISTENT, in "+v.PartialIn.Names)
 	} else if c.Kind == KeepAll && hasOthers {
 		warnings = append(warnings, "after the command, undetected partial transactions may "+
 			"leave data inconsistent")
 	}
 	for _, p := range c.Accepts {
 		switch {
-		case isTorn(p): // the first warning has counted them
+		case isPartial(p): // the first warning has counted them
 		case isOldPD(p):
 			warnings = append(warnings, "the command needs --force="+p.Name+
 				", because PD was copied shortly before the stores. That loses no data")

@@ -10,7 +10,7 @@
 //	chooseReplicas      replicaSet     the best replica of each region
 //	divideKeys          keyMap         the replica that serves each key
 //	findEnds            logEnds        whether these replicas have all committed entries
-//	decideTransactions  transactions   the outcome of locks, and the torn transactions
+//	decideTransactions  transactions   the outcome of locks, and the partial transactions
 //	judgeRegions        clusterHealth  the regions that need a repair
 //	planChanges         changes        the actions of each store
 //

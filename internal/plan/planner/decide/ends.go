@@ -42,9 +42,9 @@ type logEnds struct {
 	laggingReplicas []recoverypoint.Replica
 	// sporadicTables is the result of findSporadicTables.
 	sporadicTables map[tableOnStore]bool
-	// earlyTears are keys that a committed transaction has written, but whose replica had stopped
+	// earlyMissing are keys that a committed transaction has written, but whose replica had stopped
 	// before the transaction began.
-	earlyTears []Tear
+	earlyMissing []MissingKey
 }
 
 // findEnds sums up the evidence about the ends of the raft logs. It uses only the reports, and asks
@@ -59,7 +59,7 @@ func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 			le.Skewed = le.hasMinorityCommit(&replicas.Regions[i])
 		}
 	}
-	le.findEarlyTears()
+	le.findEarlyMissing()
 	return le
 }
 
@@ -69,8 +69,8 @@ func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 		logDamaged: map[uint64]bool{}, Site: replicas.WholeSite()}
 	for _, s := range le.Reports.Stores {
 		// Earlier is the verdict of the previous repair, if any. It holds if that repair has
-		// checked transactions, and found no tear, lag or missing row. Doubts about GC do not count
-		// here.
+		// checked transactions, and found no partial one, no lag and no missing row. Doubts about
+		// GC do not count here.
 		if !s.Earlier.HoldsWithoutGC() {
 			le.earlierRepairLeftDoubts = true
 		}

@@ -38,8 +38,8 @@ func unpackUnsettled(f *clusterinfo.Info, reports report.Input, opt plan.Options
 		}
 		newest = max(newest, newestUnapplied(r.Live))
 	}
-	mayBeTorn := regionsLackingLoggedKeys(settled, reports.Logged)
-	return reports.Unpack(append(unsettled, mayBeTorn...)), newest, settled
+	mayBePartial := regionsLackingLoggedKeys(settled, reports.Logged)
+	return reports.Unpack(append(unsettled, mayBePartial...)), newest, settled
 }
 
 // settledTester applies the tests of the planner's later steps to one region at a time.
@@ -113,11 +113,11 @@ func lowestTimestampBounds(reports report.Input) map[uint64]mvcc.TS {
 	return bounds
 }
 
-// regionsLackingLoggedKeys returns the regions that look settled, but may be part of a torn
+// regionsLackingLoggedKeys returns the regions that look settled, but may be part of a partial
 // transaction. regions must be in key order.
 //
 // Say a raft log shows a committed transaction with start_ts 100, and a key in a region whose bound
-// is 90. A replica of that region cannot have the key, so findEarlyTears must examine the region.
+// is 90. A replica of that region cannot have the key, so findEarlyMissing must examine the region.
 func regionsLackingLoggedKeys(regions []boundedRegion, logged []*report.LoggedTxn) (ids []uint64) {
 	var encoded []byte
 	for _, committed := range logged {

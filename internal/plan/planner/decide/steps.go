@@ -26,7 +26,7 @@ func Run(in *Input, refused Refusals, n *Diagnostics) (*Result, *changes) {
 	}
 
 	// Find out whether the chosen replicas may lack committed entries. Then decide the transactions
-	// that have locks, and look for torn ones.
+	// that have locks, and look for partial ones.
 	r.logEnds = findEnds(replicas, keys)
 	r.transactions = decideTransactions(replicas, keys, r.logEnds, n)
 	if r.Skewed {

@@ -41,12 +41,12 @@ func (tj *txnJudge) noteIfUndecided(t *lockedTxn) {
 
 // noteMissingWrites records the writes of a committed transaction that kept replicas lack.
 func (tj *txnJudge) noteMissingWrites(t *lockedTxn, commit mvcc.TS) {
-	// A key with neither a lock nor a record tears the transaction, unless GC may have
+	// A key with neither a lock nor a record makes the transaction partial, unless GC may have
 	// deleted the record.
 	for _, key := range t.NamedKeys() {
 		if tj.txns.Evidence.state([]byte(key), t.StartTS) == keyMissing &&
 			!tj.mayBeCollected(commit) && !tj.ends.isServing(tj.keys.RangeAt([]byte(key))) {
-			tj.addTear(t.StartTS, commit, []byte(key), tj.keys.RangeAt([]byte(key)))
+			tj.addMissingKey(t.StartTS, commit, []byte(key), tj.keys.RangeAt([]byte(key)))
 		}
 	}
 	// A two-phase commit commits its primary first. If that is still locked, its replica lags. An
@@ -79,9 +79,10 @@ func (tj *txnJudge) noteLockOnlyCommits(t *lockedTxn, commit mvcc.TS) {
 	}
 }
 
-// addTear notes that a committed transaction lacks a raw user key in a range.
-func (tj *txnJudge) addTear(start, commit mvcc.TS, key []byte, x *AssignedRange) {
-	tj.txns.Tears = append(tj.txns.Tears, Tear{start, commit, key, x, tj.predatesCopies(x, commit)})
+// addMissingKey notes that a committed transaction lacks a raw user key in a range.
+func (tj *txnJudge) addMissingKey(start, commit mvcc.TS, key []byte, x *AssignedRange) {
+	tj.txns.MissingKeys = append(tj.txns.MissingKeys,
+		MissingKey{start, commit, key, x, tj.predatesCopies(x, commit)})
 	tj.addMissingWrite(x, key, commit)
 }
 

@@ -42,7 +42,7 @@ func ListUnfinished(reports report.Input, q report.UnfinishedQuery) ([]report.Un
 	if r == nil {
 		return nil, n
 	}
-	named.addTears(r.Tears)
+	named.addMissingKeys(r.MissingKeys)
 
 	tj := &txnJudge{r.Input, r.replicaSet, r.keyMap, r.logEnds, n, r.transactions}
 	locked := tj.LockedTxns(mvcc.MaxTS)
@@ -100,18 +100,18 @@ func (all namedTxns) add(user []byte, l mvcc.Lock) *namedTxn {
 	return t
 }
 
-// addTears adds the keys that a plan finds missing. If no lock names the transaction of a tear, its
-// primary key stays unknown.
-func (all namedTxns) addTears(tears []Tear) {
+// addMissingKeys adds the keys that a plan finds missing. If no lock names the transaction of a
+// missing key, its primary key stays unknown.
+func (all namedTxns) addMissingKeys(missingKeys []MissingKey) {
 	byStart := map[mvcc.TS]mvcc.TxnKey{}
 	for _, k := range slices.SortedFunc(maps.Keys(all), mvcc.TxnKey.Compare) {
 		if all[k].isPrewritten {
 			byStart[k.StartTS] = k
 		}
 	}
-	for _, tear := range tears {
-		k := cmp.Or(byStart[tear.StartTS], mvcc.TxnKey{StartTS: tear.StartTS})
-		all.of(k).keys[string(tear.Key)] = true
+	for _, missed := range missingKeys {
+		k := cmp.Or(byStart[missed.StartTS], mvcc.TxnKey{StartTS: missed.StartTS})
+		all.of(k).keys[string(missed.Key)] = true
 	}
 }
 
@@ -127,12 +127,12 @@ func (tj *txnJudge) askReplicas(user []byte, start mvcc.TS) {
 }
 
 // examineTxn looks up the keys of one transaction, and returns its state. v is its verdict, if it
-// has prewritten locks. The result is nil if the transaction is finished: it is not torn, and no
+// has prewritten locks. The result is nil if the transaction is finished: it is not partial, and no
 // store has one of its locks any more.
 //
 // For example, an applied log entry shows a prewrite of key A with the primary key B. A has a
 // commit record. If B has one, too, the transaction is finished. If B has neither a commit record
-// nor a lock, the transaction is torn.
+// nor a lock, the transaction is partial.
 func (tj *txnJudge) examineTxn(k mvcc.TxnKey, named *namedTxn, v txn.Status,
 	settled mvcc.TS) *report.UnfinishedTxn {
 	t := &report.UnfinishedTxn{Txn: k, Async: named.isAsync, Reason: v.Reason}
@@ -147,12 +147,12 @@ func (tj *txnJudge) examineTxn(k mvcc.TxnKey, named *namedTxn, v txn.Status,
 			lost++
 		}
 	}
-	// A commit with lost keys is torn, unless GC may have deleted their records, or a running store
-	// may have been read before it got them.
+	// A commit with lost keys is partial, unless GC may have deleted their records, or a running
+	// store may have been read before it got them.
 	isSettled := settled == 0 || commit <= settled
 	switch {
 	case commit != 0 && lost > 0 && isSettled && !tj.Reports.PDHasCollected(commit):
-		t.State, t.CommitTS, t.CommitTime = report.TxnTorn, commit, commit.RFC3339()
+		t.State, t.CommitTS, t.CommitTime = report.TxnPartial, commit, commit.RFC3339()
 		t.Reason = "committed, and " + humanize.Plural(lost, "key", "keys") +
 			" that it had prewritten have neither a record nor a lock"
 		return t

@@ -49,10 +49,10 @@ type transactions struct {
 
 	// The other fields are signs that kept replicas lag.
 
-	// Tears are the keys that committed transactions lack.
-	Tears []Tear
-	// TearsSampled: the search for tears has left logged transactions out.
-	TearsSampled bool
+	// MissingKeys are the keys that committed transactions lack.
+	MissingKeys []MissingKey
+	// MissingKeysSampled: the search for missing keys has left logged transactions out.
+	MissingKeysSampled bool
 	// Lags has the oldest write that each range is known to lack.
 	Lags Lags
 	// oldestLockOnlyCommit has, for a range, the oldest commit_ts of a transaction of which it has
@@ -75,8 +75,9 @@ type txnJudge struct {
 	txns     *transactions
 }
 
-// decideTransactions decides the transactions that have locks, and looks for torn ones. It uses the
-// reports and the answers of the stores. If an answer is missing, it adds a question to the notes.
+// decideTransactions decides the transactions that have locks, and looks for partial ones. It uses
+// the reports and the answers of the stores. If an answer is missing, it adds a question to the
+// notes.
 func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds,
 	n *Diagnostics) *transactions {
 	txns := &transactions{Evidence: newTxnEvidence(replicas, keys, n), verdicts: []txn.TxnVerdict{},
@@ -84,7 +85,7 @@ func decideTransactions(replicas *replicaSet, keys *keyMap, ends *logEnds,
 		Lags: Lags{}, oldestLockOnlyCommit: map[*AssignedRange]mvcc.TS{},
 		newestLockOnly: map[*AssignedRange]txnTimes{}, TableLacksWrite: map[RangeTable]bool{}}
 	tj := &txnJudge{replicas.Input, replicas, keys, ends, n, txns}
-	tj.findTears()
+	tj.findMissingKeys()
 	if tj.Rewinds() {
 		tj.decideLocksAtT()
 	} else {

@@ -16,8 +16,8 @@ import (
 
 // This file makes the verdict on transactions (report.Consistency): are they whole after the
 // repair, and if not, which T would help? For example, the kept replica of one region ends at
-// 10:00, and that of another at 10:05. A transaction of 10:03 with keys in both is torn. A rewind
-// to before 10:00 deletes it.
+// 10:00, and that of another at 10:05. A transaction of 10:03 with keys in both is partial. A
+// rewind to before 10:00 deletes it.
 //
 // The consistent time, verdict.TS, is the newest time at which no kept replica shows a lag. It is 0
 // if a rewind to that time would delete nothing. A replica can also lag without a sign.
@@ -43,22 +43,23 @@ func (la *Analysis) judgeConsistency(counterLags decide.Lags) (*report.Consisten
 	verdict.Outage = outage
 	verdict.Collected = la.checkGC() // whether GC may have deleted versions of T
 
-	// Count the torn transactions: first those that show now, then those of a previous repair.
-	tears := la.tearsAfterRepair()
-	la.countTears(verdict, tears)
+	// Count the partial transactions: first those that show now, then those of a previous repair.
+	missingKeys := la.missingAfterRepair()
+	la.countPartial(verdict, missingKeys)
 	la.addEarlierRepairDoubts(verdict)
 
 	// The count and the consistent time now include the previous repair. Explain them.
-	verdict.SetBy = la.decidingLag(times, verdict.Torn)
+	verdict.SetBy = la.decidingLag(times, verdict.PartialCount)
 	la.priceConsistentTime(verdict)
 	la.classifyDoubts(verdict, times, doubts)
 	verdict.Refusals = la.foreseeRefusals(verdict)
-	la.reportCurableTears(verdict, olderNonZero(oldestCurableTS(tears), la.inheritedCurableTS()))
+	la.reportCurableTxns(verdict, olderNonZero(oldestCurableTS(missingKeys),
+		la.inheritedCurableTS()))
 
 	// Sum up, and write the timestamps for people.
 	verdict.State = wholenessOf(verdict)
 	verdict.Time, verdict.ProvenTime = verdict.TS.RFC3339(), verdict.Proven.RFC3339()
-	verdict.TornSinceTime = verdict.TornSince.RFC3339()
+	verdict.PartialSinceTime = verdict.PartialSince.RFC3339()
 	return verdict, doubts
 }
 
@@ -95,55 +96,55 @@ func (la *Analysis) disputedKeys() (keys []keyrange.Span) {
 	return keys
 }
 
-// tearsAfterRepair returns the tears that the plan leaves. A tear is one key that a committed
-// transaction has written, and that the cluster lacks.
-func (la *Analysis) tearsAfterRepair() []*decide.Tear {
-	left := make([]*decide.Tear, 0, len(la.Tears))
-	for i := range la.Tears {
-		tear := &la.Tears[i]
-		if tear.CommitTS > la.lastKeptTS() {
+// missingAfterRepair returns the keys that stay missing after the plan. Each is one that a
+// committed transaction has written, and that the cluster lacks.
+func (la *Analysis) missingAfterRepair() []*decide.MissingKey {
+	left := make([]*decide.MissingKey, 0, len(la.MissingKeys))
+	for i := range la.MissingKeys {
+		missed := &la.MissingKeys[i]
+		if missed.CommitTS > la.lastKeptTS() {
 			continue // the rewind deletes the transaction
 		}
-		if la.GainsRows[string(tear.Assigned.Start)] {
+		if la.GainsRows[string(missed.Assigned.Start)] {
 			continue // the repair adds rows to this range, and these may include the key
 		}
-		left = append(left, tear)
+		left = append(left, missed)
 	}
 	return left
 }
 
-// countTears sets which transactions are torn, since when, and in which tables.
-func (la *Analysis) countTears(verdict *report.Consistency, tears []*decide.Tear) {
+// countPartial sets which transactions are partial, since when, and in which tables.
+func (la *Analysis) countPartial(verdict *report.Consistency, missingKeys []*decide.MissingKey) {
 	regions := map[*decide.AssignedRange]bool{}
 	var keys []keyrange.Span
-	for _, tear := range tears {
-		key := mvcc.EncodeBytes(nil, tear.Key)
+	for _, missed := range missingKeys {
+		key := mvcc.EncodeBytes(nil, missed.Key)
 		keys = append(keys, keyrange.Span{Start: key, End: append(key, 0)})
-		verdict.TornSince = min(cmp.Or(verdict.TornSince, tear.CommitTS), tear.CommitTS)
-		regions[tear.Assigned] = true
+		verdict.PartialSince = min(cmp.Or(verdict.PartialSince, missed.CommitTS), missed.CommitTS)
+		regions[missed.Assigned] = true
 	}
-	verdict.Partial = la.listPartial(tears)
-	verdict.Torn, verdict.TornIn = len(verdict.Partial), la.Tables(keys)
-	verdict.TornIn.Regions = len(regions)
+	verdict.Partial = la.listPartial(missingKeys)
+	verdict.PartialCount, verdict.PartialIn = len(verdict.Partial), la.Tables(keys)
+	verdict.PartialIn.Regions = len(regions)
 }
 
-// oldestCurableTS returns the oldest commit_ts of the curable tears; 0 if there is none. A tear is
-// curable if its key has a replica that only lags, so that an older T helps.
-func oldestCurableTS(tears []*decide.Tear) (curableTS mvcc.TS) {
-	for _, tear := range tears {
-		if tear.Assigned.HasReplica() && !tear.PredatesCopies {
-			curableTS = min(cmp.Or(curableTS, tear.CommitTS), tear.CommitTS)
+// oldestCurableTS returns the oldest commit_ts of the curable missing keys; 0 if there is none. A
+// key is curable if it has a replica that only lags, so that an older T helps.
+func oldestCurableTS(missingKeys []*decide.MissingKey) (curableTS mvcc.TS) {
+	for _, missed := range missingKeys {
+		if missed.Assigned.HasReplica() && !missed.PredatesCopies {
+			curableTS = min(cmp.Or(curableTS, missed.CommitTS), missed.CommitTS)
 		}
 	}
 	return curableTS
 }
 
 // decidingLag describes the lag that has determined the consistent time; nil if there is none.
-func (la *Analysis) decidingLag(times *recoverypoint.Time, torn int) *report.Lag {
+func (la *Analysis) decidingLag(times *recoverypoint.Time, partial int) *report.Lag {
 	if times.TS == 0 {
 		return nil
 	}
-	lag := &report.Lag{Sign: times.Cause.Sign, Store: times.Cause.Store, Torn: torn}
+	lag := &report.Lag{Sign: times.Cause.Sign, Store: times.Cause.Store, PartialCount: partial}
 	if times.Cause.Keys != nil {
 		lag.In = la.Tables([]keyrange.Span{*times.Cause.Keys})
 	}
@@ -198,19 +199,19 @@ func (la *Analysis) foreseeRefusals(verdict *report.Consistency) (names []string
 	return names
 }
 
-// reportCurableTears adds a problem if T leaves torn transactions that an older T would avoid.
-func (la *Analysis) reportCurableTears(verdict *report.Consistency, curableTS mvcc.TS) {
+// reportCurableTxns adds a problem if T leaves partial transactions that an older T would avoid.
+func (la *Analysis) reportCurableTxns(verdict *report.Consistency, curableTS mvcc.TS) {
 	// The rewind of one store (Alone) cannot judge that: it does not see the keys of other stores.
 	if la.Rewinds() && curableTS != 0 && !la.Alone() {
-		la.notes.AddProblem(&problem.TornTransactions{T: la.Opt.ToTS, Count: verdict.Torn,
-			Since: curableTS, Data: verdict.TornIn.Names})
+		la.notes.AddProblem(&problem.PartialTransactions{T: la.Opt.ToTS,
+			Count: verdict.PartialCount, Since: curableTS, Data: verdict.PartialIn.Names})
 	}
 }
 
 func wholenessOf(verdict *report.Consistency) report.Wholeness {
 	switch {
-	case verdict.Torn > 0:
-		return report.TxnsTorn
+	case verdict.PartialCount > 0:
+		return report.TxnsPartial
 	case verdict.Verified() && verdict.Idle.Regions+verdict.Housekeeping.Regions == 0:
 		// No doubt is left, not even about tables without recent writes (Idle).
 		return report.TxnsWhole

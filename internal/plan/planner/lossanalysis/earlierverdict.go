@@ -36,7 +36,7 @@ func (la *Analysis) inheritDoubts(verdict, previous *report.Consistency) {
 		verdict.Sampled = previous.Sampled // that repair may have emptied the logs
 	}
 	if previous.Holds() {
-		return // that repair has found no torn transaction, no lag and no missing rows
+		return // that repair has found no partial transaction, no lag and no missing rows
 	}
 	// No T brings back the rows that are lost or given up.
 	if verdict.Incomplete.Regions == 0 {
@@ -55,8 +55,8 @@ func (la *Analysis) inheritDoubts(verdict, previous *report.Consistency) {
 			verdict.Behind = previous.Behind
 		}
 	}
-	if la.keepsCurableTears(previous) {
-		la.inheritTears(verdict, previous)
+	if la.keepsCurableTxns(previous) {
+		la.inheritPartial(verdict, previous)
 	}
 }
 
@@ -66,42 +66,42 @@ func (la *Analysis) inheritOutage(o *report.Outage) {
 		if s.Earlier == nil {
 			continue
 		}
-		previous := cmp.Or(s.Earlier.Outage, &report.Outage{Stopped: s.Earlier.TornSince})
+		previous := cmp.Or(s.Earlier.Outage, &report.Outage{Stopped: s.Earlier.PartialSince})
 		o.Stopped = max(o.Stopped, previous.Stopped)
 		if !s.Earlier.HoldsWithoutGC() {
 			o.Unsynced = o.Unsynced || previous.Unsynced
-			o.LagIsProven = o.LagIsProven || previous.LagIsProven || s.Earlier.Torn > 0
+			o.LagIsProven = o.LagIsProven || previous.LagIsProven || s.Earlier.PartialCount > 0
 		}
 	}
 }
 
 // inheritedCurableTS returns the oldest commit_ts of the transactions that the previous repair has
-// left torn, if an older T would delete them. Otherwise it returns 0.
+// left partial, if an older T would delete them. Otherwise it returns 0.
 func (la *Analysis) inheritedCurableTS() (curableTS mvcc.TS) {
 	for _, s := range la.Reports.Stores {
-		if s.Earlier != nil && la.keepsCurableTears(s.Earlier) {
-			curableTS = s.Earlier.TornSince
+		if s.Earlier != nil && la.keepsCurableTxns(s.Earlier) {
+			curableTS = s.Earlier.PartialSince
 		}
 	}
 	return curableTS
 }
 
-// keepsCurableTears tells whether this repair keeps the oldest torn transaction of the previous
+// keepsCurableTxns tells whether this repair keeps the oldest partial transaction of the previous
 // one, although a rewind to the previous consistent time would delete it.
-func (la *Analysis) keepsCurableTears(previous *report.Consistency) bool {
-	if previous.Torn == 0 || previous.TS == 0 {
+func (la *Analysis) keepsCurableTxns(previous *report.Consistency) bool {
+	if previous.PartialCount == 0 || previous.TS == 0 {
 		return false
 	}
-	oldestCommit := previous.TornSince
+	oldestCommit := previous.PartialSince
 	return previous.TS < oldestCommit && oldestCommit <= la.lastKeptTS()
 }
 
-// inheritTears takes over the torn transactions. A rewind may delete some of them. Then only the
-// oldest one is certain.
-func (la *Analysis) inheritTears(verdict, previous *report.Consistency) {
-	verdict.TornSince = olderNonZero(verdict.TornSince, previous.TornSince)
-	if !la.Rewinds() && previous.Torn > verdict.Torn {
-		verdict.Torn, verdict.TornIn = previous.Torn, previous.TornIn
+// inheritPartial takes over the partial transactions. A rewind may delete some of them. Then only
+// the oldest one is certain.
+func (la *Analysis) inheritPartial(verdict, previous *report.Consistency) {
+	verdict.PartialSince = olderNonZero(verdict.PartialSince, previous.PartialSince)
+	if !la.Rewinds() && previous.PartialCount > verdict.PartialCount {
+		verdict.PartialCount, verdict.PartialIn = previous.PartialCount, previous.PartialIn
 	}
-	verdict.Torn = max(verdict.Torn, 1)
+	verdict.PartialCount = max(verdict.PartialCount, 1)
 }

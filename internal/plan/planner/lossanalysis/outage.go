@@ -36,7 +36,7 @@ func (la *Analysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoi
 	site := la.Site
 	o := &report.Outage{Newest: e.Newest, Partial: map[mvcc.TS]bool{},
 		Unsynced:    la.Skewed || site != nil && site.DRState != "sync",
-		LagIsProven: len(la.Tears) > 0 || provesLag(e, times)}
+		LagIsProven: len(la.MissingKeys) > 0 || provesLag(e, times)}
 	raiseWorkedUntil(o, workedUntil)
 	o.Stopped = la.findLastWriteWithoutQuorum()
 	if !la.HasActivity {
@@ -48,10 +48,10 @@ func (la *Analysis) describeOutage(e *recoverypoint.Evidence, times *recoverypoi
 	for _, written := range missing {
 		o.Stopped = max(o.Stopped, written)
 	}
-	for _, t := range la.Tears {
+	for _, t := range la.MissingKeys {
 		o.Stopped, o.Partial[t.StartTS] = max(o.Stopped, t.CommitTS), true
 	}
-	o.OnlyIndexesMissing = la.findIndexOnlyTears()
+	o.OnlyIndexesMissing = la.findIndexOnlyTxns()
 	la.inheritOutage(o)
 	if la.Skewed || !o.Unsynced { // in a DR site that was not in sync, old signs are true lags
 		o.ShortTS = la.findShortRewind(*e, times.TS)
@@ -76,10 +76,11 @@ func (la *Analysis) findLastWriteWithoutQuorum() (last mvcc.TS) {
 	return last
 }
 
-// findIndexOnlyTears tells for each torn transaction whether all its tears are index entries.
-func (la *Analysis) findIndexOnlyTears() map[mvcc.TS]bool {
+// findIndexOnlyTxns tells for each partial transaction whether all its missing keys are index
+// entries.
+func (la *Analysis) findIndexOnlyTxns() map[mvcc.TS]bool {
 	onlyIndexes := map[mvcc.TS]bool{}
-	for _, t := range la.Tears {
+	for _, t := range la.MissingKeys {
 		if soFar, isKnown := onlyIndexes[t.StartTS]; soFar || !isKnown {
 			kind := mvcc.DescribeKey(t.Key, la.Layout.Keyspaces).Kind
 			onlyIndexes[t.StartTS] = kind == mvcc.KeyIndex
@@ -212,16 +213,16 @@ func (la *Analysis) noteRecoveryPoint(verdict *report.Consistency) {
 	}
 }
 
-// listPartial groups tears by their transactions, the oldest first.
-func (la *Analysis) listPartial(tears []*decide.Tear) (txns []report.PartialTxn) {
-	compare := func(a, b *decide.Tear) int {
+// listPartial groups missing keys by their transactions, the oldest first.
+func (la *Analysis) listPartial(missingKeys []*decide.MissingKey) (txns []report.PartialTxn) {
+	compare := func(a, b *decide.MissingKey) int {
 		return cmp.Or(cmp.Compare(a.CommitTS, b.CommitTS), cmp.Compare(a.StartTS, b.StartTS),
 			bytes.Compare(a.Key, b.Key))
 	}
-	tears = slices.SortedFunc(slices.Values(tears), compare)
+	missingKeys = slices.SortedFunc(slices.Values(missingKeys), compare)
 	// Several stores can report the same key.
-	for _, t := range slices.CompactFunc(tears,
-		func(a, b *decide.Tear) bool { return compare(a, b) == 0 }) {
+	for _, t := range slices.CompactFunc(missingKeys,
+		func(a, b *decide.MissingKey) bool { return compare(a, b) == 0 }) {
 		if len(txns) == 0 || txns[len(txns)-1].StartTS != t.StartTS {
 			txns = append(txns, report.PartialTxn{StartTS: t.StartTS, CommitTS: t.CommitTS,
 				CommitTime: t.CommitTS.RFC3339()})

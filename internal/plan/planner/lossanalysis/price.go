@@ -34,7 +34,7 @@ func (la *Analysis) askAhead(at mvcc.TS) {
 		}
 	}
 	la.askPrice(at, decide.AnswerOptional)
-	if len(la.Tears) > 0 {
+	if len(la.MissingKeys) > 0 {
 		la.Ask(la.notes, la.changesQuestion(at), decide.AnswerOptional)
 	}
 	// CutOff: the GC safe point is unknown or above that time, and traces of GC in the files
@@ -47,11 +47,11 @@ func (la *Analysis) askAhead(at mvcc.TS) {
 // setPrice sets c.Price once the stores have counted it, or withdraws a needless rewind. c.TS is
 // the proposed time of the rewind. The plan itself rewinds only if its options have a T (rewinds).
 //
-// If the price is 0, nothing is torn, and the plan does not rewind yet, a rewind would gain
-// nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about the
-// rewind, so the plan waits for it.
+// If the price is 0, no transaction is partial, and the plan does not rewind yet, a rewind would
+// gain nothing. setPrice then clears c.TS. With --to-ts consistent, the count thus decides about
+// the rewind, so the plan waits for it.
 func (la *Analysis) setPrice(c *report.Consistency) {
-	mayNeedNoRewind := c.Torn == 0 && !la.Rewinds()
+	mayNeedNoRewind := c.PartialCount == 0 && !la.Rewinds()
 	plannerChoosesT := la.Opt.Consistent // --to-ts consistent
 	mustWait := plannerChoosesT && mayNeedNoRewind
 	if !la.askPrice(c.TS, mustWait) {

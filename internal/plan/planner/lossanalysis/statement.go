@@ -21,10 +21,11 @@ import (
 // time writes are missing after the repair, or may be, and why. It has three sources:
 //   - the losses that earlier steps of the planner have put into la.notes.losses;
 //   - the doubts: key ranges whose replica may lack the writes after some time (Since);
-//   - the tears: single keys that a committed transaction has written, and that the result lacks.
+//   - the missing keys: single keys that a committed transaction has written, and that the result
+//     lacks.
 
-// stateLosses appends the doubts and the tears to la.notes.losses, and returns the statement of all
-// losses. It returns nil if the plan rewinds one store without its cluster (Alone).
+// stateLosses appends the doubts and the missing keys to la.notes.losses, and returns the statement
+// of all losses. It returns nil if the plan rewinds one store without its cluster (Alone).
 func (la *Analysis) stateLosses() *plan.Losses {
 	doubts := la.doubts
 	la.doubts = nil // there can be one for each region, and the statement needs their memory
@@ -49,7 +50,7 @@ func (la *Analysis) stateLosses() *plan.Losses {
 		}
 		la.notes.Losses = append(la.notes.Losses, d.Finding)
 	}
-	for _, t := range la.Tears {
+	for _, t := range la.MissingKeys {
 		// Report the missing key as lost, with three exceptions:
 		//   - Its range has no replica, so the entire range is reported already.
 		//   - A join may bring the key from another replica.
@@ -63,7 +64,7 @@ func (la *Analysis) stateLosses() *plan.Losses {
 		}
 		la.notes.Losses = append(la.notes.Losses, lossranges.Finding{
 			Span: keyrange.Span{Start: key, End: append(slices.Clip(key), 0)},
-			MissingWrites: plan.MissingWrites{Fate: fate, Cause: replicastate.LossTorn,
+			MissingWrites: plan.MissingWrites{Fate: fate, Cause: replicastate.LossPartialTxn,
 				Rows:  1,
 				Since: t.CommitTS - 1, Until: t.CommitTS}})
 	}
@@ -72,8 +73,9 @@ func (la *Analysis) stateLosses() *plan.Losses {
 	return catalog.OfCluster(la.notes.Losses)
 }
 
-// findOtherData returns the lossranges.Catalog.OtherData that the tears and the replicas of some
-// doubts show. A replica's activity does not tell the schema from other keys outside of tables.
+// findOtherData returns the lossranges.Catalog.OtherData that the missing keys and the replicas of
+// some doubts show. A replica's activity does not tell the schema from other keys outside of
+// tables.
 func (la *Analysis) findOtherData(doubts []*doubt) []keyrange.Span {
 	var written []keyrange.Span
 	for _, d := range doubts {
@@ -82,7 +84,7 @@ func (la *Analysis) findOtherData(doubts []*doubt) []keyrange.Span {
 			written = append(written, d.Span)
 		}
 	}
-	for _, t := range la.Tears {
+	for _, t := range la.MissingKeys {
 		written = append(written, keyrange.SpanOfRows(t.Key, t.Key))
 	}
 	allTables := keyrange.Span{Start: keyrange.TableSpan(0).Start, End: []byte("u")}

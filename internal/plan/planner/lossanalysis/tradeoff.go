@@ -23,7 +23,7 @@ func (la *Analysis) weighRewinds(verdict *report.Consistency) {
 	}
 	o.Consistent.Cures = la.countKnownCures(o.ConsistentTS)
 	if la.inheritedCurableTS() > o.ConsistentTS { // the earlier repair has removed their traces
-		o.Consistent.Cures = max(o.Consistent.Cures, int64(verdict.Torn))
+		o.Consistent.Cures = max(o.Consistent.Cures, int64(verdict.PartialCount))
 	}
 	if o.Consistent.Cures == 0 {
 		return // no count can speak for a rewind
@@ -58,8 +58,8 @@ func (la *Analysis) countTradeoff(o *report.Outage, t mvcc.TS, known int64,
 		Rows: n.Rows, Estimated: n.Estimated || hidden > 0, IgnoresSome: hasTiDB || n.Beats > 0}
 }
 
-// countOthers counts the user commits in (since, until] that have no known tear. hasTiDB tells that
-// it has left out some of TiDB's own.
+// countOthers counts the user commits in (since, until] that have no known missing key. hasTiDB
+// tells that it has left out some of TiDB's own.
 func (la *Analysis) countOthers(o *report.Outage, since, until mvcc.TS,
 	answers []*report.Answer) (n txn.Counts, hasTiDB bool) {
 	var others txn.Changes
@@ -75,26 +75,27 @@ func (la *Analysis) countOthers(o *report.Outage, since, until mvcc.TS,
 	return others.Count(), hasTiDB
 }
 
-// countUncured counts the transactions with a tear that a rewind to t deletes, but that are not
-// among its cures.
+// countUncured counts the transactions with a missing key that a rewind to t deletes, but that are
+// not among its cures.
 func (la *Analysis) countUncured(t mvcc.TS) int64 {
 	cures, uncured := la.findCures(t), map[mvcc.TS]bool{}
-	for _, tear := range la.Tears {
-		if tear.CommitTS > t && cures[tear.StartTS] == nil {
-			uncured[tear.StartTS] = true
+	for _, missed := range la.MissingKeys {
+		if missed.CommitTS > t && cures[missed.StartTS] == nil {
+			uncured[missed.StartTS] = true
 		}
 	}
 	return int64(len(uncured))
 }
 
-// findCures returns a tear of each transaction that a rewind to t cures. Keys without a replica are
-// missing at any T, and those that the repair fetches from another store need no rewind.
-func (la *Analysis) findCures(t mvcc.TS) map[mvcc.TS]*decide.Tear {
-	byStart := map[mvcc.TS]*decide.Tear{}
-	for i := range la.Tears {
-		tear, x := &la.Tears[i], la.Tears[i].Assigned
-		if tear.CommitTS > t && x.HasReplica() && !la.GainsRows[string(x.Start)] {
-			byStart[tear.StartTS] = tear
+// findCures returns a missing key of each transaction that a rewind to t cures. Keys without a
+// replica are missing at any T, and those that the repair fetches from another store need no
+// rewind.
+func (la *Analysis) findCures(t mvcc.TS) map[mvcc.TS]*decide.MissingKey {
+	byStart := map[mvcc.TS]*decide.MissingKey{}
+	for i := range la.MissingKeys {
+		missed, x := &la.MissingKeys[i], la.MissingKeys[i].Assigned
+		if missed.CommitTS > t && x.HasReplica() && !la.GainsRows[string(x.Start)] {
+			byStart[missed.StartTS] = missed
 		}
 	}
 	return byStart
@@ -109,8 +110,8 @@ func (la *Analysis) countKnownCures(t mvcc.TS) int64 { return int64(len(la.findC
 func (la *Analysis) estimateHiddenCures(t mvcc.TS) (n int64, since, until mvcc.TS) {
 	const leastCovered = 3 * time.Second // how often TiKV truncates a log, by default
 	cures, lagEnds := la.findCures(t), map[*decide.AssignedRange]mvcc.TS{}
-	for _, tear := range cures {
-		lagEnds[tear.Assigned] = max(lagEnds[tear.Assigned], tear.CommitTS)
+	for _, missed := range cures {
+		lagEnds[missed.Assigned] = max(lagEnds[missed.Assigned], missed.CommitTS)
 	}
 	logBegins := map[mvcc.TS]mvcc.TS{}
 	for _, logged := range la.Reports.Logged {

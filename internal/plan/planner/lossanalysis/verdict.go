@@ -15,7 +15,7 @@ import (
 )
 
 // A doubt is a key range that may lack the writes after some time (Since). A transaction with a key
-// there may be torn. This file turns the doubts into the lists of tables in the verdict on
+// there may be partial. This file turns the doubts into the lists of tables in the verdict on
 // transactions. The loss statement has the same doubts, so both agree.
 //
 // The times in this file, for an example with one lagging replica:
@@ -55,7 +55,8 @@ func (la *Analysis) classifyDoubts(verdict *report.Consistency, ends *recoverypo
 	// After a partial outage, the consistent time may only mark the stop of the healthy regions.
 	isHealthyStop := verdict.Outage.IsTooLate(verdict.TS) && !verdict.Outage.LagIsProven
 	someReplicaLags := verdict.TS != 0 && !isHealthyStop
-	// A rewind to the consistent time, or further back, deletes the commits that a lag has torn.
+	// A rewind to the consistent time, or further back, deletes the commits that a lag has made
+	// partial.
 	lagsMatter := someReplicaLags && newestKept > verdict.TS
 	var relevant, housekeeping []*doubt
 	for _, d := range doubts {
@@ -164,10 +165,10 @@ func (la *Analysis) listDoubtfulTables(verdict *report.Consistency,
 		verdict.Silent = la.tablesOf(silent)
 	}
 	verdict.Idle = la.nameDoubts(idle, la.TableParts)
-	if la.TearsSampled && len(idle) > 0 {
+	if la.MissingKeysSampled && len(idle) > 0 {
 		verdict.Sampled = verdict.Idle
 	}
-	verdict.CheckSQL = la.CheckTables(slices.Concat(verdict.TornIn.IDs, verdict.Behind.IDs,
+	verdict.CheckSQL = la.CheckTables(slices.Concat(verdict.PartialIn.IDs, verdict.Behind.IDs,
 		verdict.Silent.IDs, verdict.Unproven.IDs, verdict.Sampled.IDs))
 }
 

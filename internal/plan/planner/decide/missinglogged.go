@@ -25,7 +25,7 @@ func withLateKeys(reports report.Input) report.Input {
 	return reports
 }
 
-// askLateKeys asks all stores for the logged keys that can show a tear. complete is false if an
+// askLateKeys asks all stores for the logged keys that may be missing. complete is false if an
 // answer is missing, or is a sample again.
 func (tj *txnJudge) askLateKeys() (complete bool) {
 	query := report.LateKeysQuery{Ranges: tj.listRangeEnds(), Until: tj.LastTS()}
@@ -41,8 +41,8 @@ func (tj *txnJudge) askLateKeys() (complete bool) {
 	})
 }
 
-// listRangeEnds returns the ranges in which a logged key can show a tear, in key order. Each has
-// the newest commit_ts for which neither findEarlyTears nor findTears would look at a key.
+// listRangeEnds returns the ranges in which a logged key may be missing, in key order. Each has the
+// newest commit_ts for which neither findEarlyMissing nor findMissingKeys would look at a key.
 func (tj *txnJudge) listRangeEnds() (ends []report.RangeEnd) {
 	add := func(keys keyrange.Span, ts mvcc.TS) {
 		last := len(ends) - 1

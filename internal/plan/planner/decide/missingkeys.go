@@ -11,21 +11,21 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file finds torn transactions. A prewrite in a raft log names other keys of its transaction:
-// the primary, or the secondaries of an async commit. If the transaction has committed, each of
-// these keys needs a lock or a commit record. A key with neither is a tear.
+// This file finds partial transactions. A prewrite in a raft log names other keys of its
+// transaction: the primary, or the secondaries of an async commit. If the transaction has
+// committed, each of these keys needs a lock or a commit record. A key with neither is missing.
 //
 // For example, the log of region 1 shows a transaction with start_ts 100 and commit_ts 110. It
 // names the key k of region 2. The search has two steps:
-//   - findEarlyTears uses only the reports. If the kept replica of region 2 has no timestamp above
-//     90, it cannot have k. This is an "early" tear.
-//   - findTears asks the store about k, if the reports leave the matter open.
+//   - findEarlyMissing uses only the reports. If the kept replica of region 2 has no timestamp
+//     above 90, it cannot have k. This is an "early" missing key.
+//   - findMissingKeys asks the store about k, if the reports leave the matter open.
 //
 // The first belongs to the planner's step that finds how far each replica reaches (logEnds). The
 // second belongs to the next step, which decides transactions (txnJudge).
 
-// Tear is a key that a committed transaction has written, and that the result lacks.
-type Tear struct {
+// MissingKey is a key that a committed transaction has written, and that the result lacks.
+type MissingKey struct {
 	StartTS, CommitTS mvcc.TS
 	Key               []byte // raw user key
 	// Assigned is the range around the key, with the replica that the plan keeps for it. If there
@@ -35,43 +35,44 @@ type Tear struct {
 	PredatesCopies bool
 }
 
-// findEarlyTears finds the tears that the reports alone show. It leaves packed regions out:
-// unpackUnsettled has unpacked each one that could have such a tear.
-func (le *logEnds) findEarlyTears() {
+// findEarlyMissing finds the missing keys that the reports alone show. It leaves packed regions
+// out: unpackUnsettled has unpacked each one that could lack such a key.
+func (le *logEnds) findEarlyMissing() {
 	for _, logged := range le.loggedTxns() {
 		for _, key := range logged.Keys {
-			if x := le.keys.peekAt(key); !x.Packed && le.reportsShowTear(x, key, logged) {
-				le.earlyTears = append(le.earlyTears,
-					Tear{StartTS: logged.StartTS, CommitTS: logged.CommitTS, Key: key, Assigned: x})
+			if x := le.keys.peekAt(key); !x.Packed && le.reportsShowMissing(x, key, logged) {
+				le.earlyMissing = append(le.earlyMissing,
+					MissingKey{StartTS: logged.StartTS, CommitTS: logged.CommitTS, Key: key,
+						Assigned: x})
 			}
 		}
 	}
-	le.explainImpossibleTears()
+	le.explainImpossibleMissing()
 }
 
-// explainImpossibleTears handles the early tears in complete ranges. A range is complete if each
-// possible majority of its region includes a survivor. By raft, it then lacks no committed entry. A
-// tear in it has two explanations:
-//   - GC has deleted the record. Then it is no real tear.
+// explainImpossibleMissing handles the keys that findEarlyMissing has found in complete ranges. A
+// range is complete if each possible majority of its region includes a survivor. By raft, it then
+// lacks no committed entry. A missing key in it has two explanations:
+//   - GC has deleted the record. Then the key is not really missing.
 //   - The stores were copied at different times (skewed), so that raft's guarantee fails.
 //
-// If nothing shows skewed stores, it assumes GC, and drops these tears.
-func (le *logEnds) explainImpossibleTears() {
+// If nothing shows skewed stores, it assumes GC, and drops these keys.
+func (le *logEnds) explainImpossibleMissing() {
 	if le.Skewed {
 		return
 	}
-	isComplete := func(t Tear) bool { return le.CompleteUntil(t.Assigned) == mvcc.MaxTS }
-	provesSkew := func(t Tear) bool { return isComplete(t) && !le.mayBeCollected(t.CommitTS) }
-	if !le.Opt.Running && slices.ContainsFunc(le.earlyTears, provesSkew) {
+	isComplete := func(t MissingKey) bool { return le.CompleteUntil(t.Assigned) == mvcc.MaxTS }
+	provesSkew := func(t MissingKey) bool { return isComplete(t) && !le.mayBeCollected(t.CommitTS) }
+	if !le.Opt.Running && slices.ContainsFunc(le.earlyMissing, provesSkew) {
 		le.Skewed = true
 	} else {
-		le.earlyTears = slices.DeleteFunc(le.earlyTears, isComplete)
+		le.earlyMissing = slices.DeleteFunc(le.earlyMissing, isComplete)
 	}
 }
 
-// reportsShowTear tells whether the reports alone show that the range x lacks a key of a
+// reportsShowMissing tells whether the reports alone show that the range x lacks a key of a
 // transaction.
-func (le *logEnds) reportsShowTear(x *AssignedRange, key []byte, logged *report.LoggedTxn) bool {
+func (le *logEnds) reportsShowMissing(x *AssignedRange, key []byte, logged *report.LoggedTxn) bool {
 	if !x.HasReplica() {
 		return !le.Alone() // if the plan sees only one store, another one may have the key
 	}
@@ -96,16 +97,16 @@ func (le *logEnds) looksOlderThan(x *AssignedRange, key []byte, ts mvcc.TS) bool
 		keyrange.Overlaps(region.StartKey, region.EndKey, encoded, append(encoded, 0))
 }
 
-// maxTearQuestions bounds the keys of logged transactions that one plan asks for.
-const maxTearQuestions = 20_000
+// maxKeyQuestions bounds the keys of logged transactions that one plan asks for.
+const maxKeyQuestions = 20_000
 
-// findTears collects all tears: the early ones, and those for which it must ask a store about the
-// key.
-func (tj *txnJudge) findTears() {
-	for _, early := range tj.ends.earlyTears {
-		tj.addTear(early.StartTS, early.CommitTS, early.Key, early.Assigned)
+// findMissingKeys collects all missing keys: the early ones, and those for which it must ask a
+// store about the key.
+func (tj *txnJudge) findMissingKeys() {
+	for _, early := range tj.ends.earlyMissing {
+		tj.addMissingKey(early.StartTS, early.CommitTS, early.Key, early.Assigned)
 	}
-	tj.txns.TearsSampled = tj.Reports.LoggedIsSample && !tj.askLateKeys()
+	tj.txns.MissingKeysSampled = tj.Reports.LoggedIsSample && !tj.askLateKeys()
 	asked := 0
 	for _, logged := range tj.loggedTxns() {
 		for _, key := range logged.Keys {
@@ -113,12 +114,12 @@ func (tj *txnJudge) findTears() {
 			if !tj.isWorthAsking(x, key, logged) {
 				continue
 			}
-			if asked == limits.Of(maxTearQuestions) {
-				tj.txns.TearsSampled = true
+			if asked == limits.Of(maxKeyQuestions) {
+				tj.txns.MissingKeysSampled = true
 				return
 			}
 			asked++
-			tj.askAboutTear(x, key, logged)
+			tj.askAboutKey(x, key, logged)
 		}
 	}
 }
@@ -126,8 +127,8 @@ func (tj *txnJudge) findTears() {
 // isWorthAsking tells whether only the store can show if the range x lacks a key of a transaction.
 func (tj *txnJudge) isWorthAsking(x *AssignedRange, key []byte, logged *report.LoggedTxn) bool {
 	switch {
-	case !x.HasReplica() || tj.ends.reportsShowTear(x, key, logged):
-		return false // findEarlyTears has handled the key
+	case !x.HasReplica() || tj.ends.reportsShowMissing(x, key, logged):
+		return false // findEarlyMissing has handled the key
 	case tj.mayBeCollected(logged.CommitTS):
 		return false // GC may have deleted the record, so its absence proves nothing
 	case tj.Rewinds() && logged.CommitTS > tj.Opt.ToTS:
@@ -144,13 +145,13 @@ func (tj *txnJudge) logEndTime(x *AssignedRange) mvcc.TS {
 	return max(tj.ends.CompleteUntil(x), tj.replicas.Activity(x).Mark)
 }
 
-// askAboutTear asks the store of x for a key of a transaction, and notes a tear if it is missing.
-func (tj *txnJudge) askAboutTear(x *AssignedRange, key []byte, logged *report.LoggedTxn) {
+// askAboutKey asks the store of x for a key of a transaction, and notes the key if it is missing.
+func (tj *txnJudge) askAboutKey(x *AssignedRange, key []byte, logged *report.LoggedTxn) {
 	q := keyQuestion(key, logged.StartTS, []uint64{x.Replica.StoreID})
 	needed := tj.Opt.Consistent // with --to-ts consistent, the answer can move T
 	answered := tj.txns.Evidence.ask(q, needed)
 	if answered && tj.txns.Evidence.state(key, logged.StartTS) == keyMissing {
-		tj.addTear(logged.StartTS, logged.CommitTS, key, x)
+		tj.addMissingKey(logged.StartTS, logged.CommitTS, key, x)
 	}
 }
 
