@@ -119,9 +119,9 @@ const ClosedWarning = " cannot be read, and may have missing files: if it belong
 func (s *Store) countMismatchedRegions(fs fsys.FS) (n int, err error) {
 	l := *s.Layout
 	trial := &Store{FS: fs, Layout: &l, options: s.options.PastDamage()}
-	// The trial reads past damage, also in the write-ahead logs (LogsWhole). It must not start
+	// The trial reads past damage, also in the write-ahead logs (LogsIntact). It must not start
 	// another search, or share cached state with s.
-	trial.options.Logs = rocks.LogsWhole
+	trial.options.Logs = rocks.LogsIntact
 	trial.options.Search = false
 	trial.options.Memo = nil
 	trial.options.History = false

@@ -63,7 +63,7 @@ func (h *Held) hasViewFor(o Options) bool {
 	s := h.store
 	return h.isSound && !s.Layout.Tablets && s.logView() == h.first.logs && !s.inSavepoint &&
 		!s.Healed && !s.IdentLost && len(s.Damage()) == 0 && !s.DB.HasSalvaged() &&
-		!o.NoRaft && o.Manifest != rocks.ManifestIgnored && o.Logs != rocks.LogsWhole
+		!o.NoRaft && o.Manifest != rocks.ManifestIgnored && o.Logs != rocks.LogsIntact
 }
 
 // lend prepares the store for its next reader, who must close it, also after an error.

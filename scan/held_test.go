@@ -17,7 +17,7 @@ import (
 // Only a sound and unchanged one skips the replay of its logs.
 func TestHeldChangesNoView(t *testing.T) {
 	const wal = "/store0/db/000028.log"
-	uses := []rocks.LogUse{rocks.LogsReplayed, rocks.LogsCut, rocks.LogsWhole}
+	uses := []rocks.LogUse{rocks.LogsReplayed, rocks.LogsCut, rocks.LogsIntact}
 	for _, c := range []struct{ isDamaged, addsRecord bool }{{}, {true, false}, {false, true}} {
 		fs := fixtures.CountReads(fixtures.Disk(fixtures.Mem(t, "v857-power3")))
 		if c.isDamaged {
@@ -57,7 +57,7 @@ func TestHeldChangesNoView(t *testing.T) {
 			if got := describe(open(use, fsys.LockPreview, held)); got != want {
 				t.Errorf("%+v, %v: %s, want %s", c, use, got, want)
 			}
-			mustReplay := c.isDamaged || c.addsRecord || use == rocks.LogsWhole
+			mustReplay := c.isDamaged || c.addsRecord || use == rocks.LogsIntact
 			if replays := fs.Of(wal) > before; replays != mustReplay {
 				t.Errorf("%+v, %v: replays the log: %t", c, use, replays)
 			}

@@ -179,7 +179,7 @@ func TestBankBalancesAtTheConsistentT(t *testing.T) {
 		// The site of DR Auto-Sync was restarted after T, so its MANIFEST proves nothing about GC.
 		if c := p.Consistency; !c.HoldsWithoutGC() || c.Collected != (s.facts.Failed[0] == 4) ||
 			c.TS != p.ToTS || c.Price.Commits == 0 ||
-			c.State != report.TxnsWhole && !c.Collected &&
+			c.State != report.TxnsConsistent && !c.Collected &&
 				!slices.Contains(c.Idle.IDs, s.facts.Idle[0]) {
 			s.Errorf("%+v", c)
 		}

@@ -72,7 +72,7 @@ func editsKeys(mend *cobra.Command) bool {
 // "raw" for all RawKV keys beside transactional data.
 func (o *mendOptions) parse() error {
 	switch plan.OtherReplicas(o.others) {
-	case "", plan.OthersWhole:
+	case "", plan.OthersIntact:
 	case plan.OthersLost:
 		if len(o.stores) > 0 {
 			return term.Usagef("--other-store is for surviving stores: omit " +

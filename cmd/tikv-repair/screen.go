@@ -35,8 +35,8 @@ func (a *app) screen(command string, forced ...[]string) render.CommandInfo {
 }
 
 // screenAfterPlan is screen for the commands that carry out a plan file. If a rewind would make
-// partial transactions whole, the output suggests one, with the text in Consistent. These commands
-// do not know the command line that made the plan, so the text only describes the steps.
+// partial transactions consistent, the output suggests one, with the text in Consistent. These
+// commands do not know the command line that made the plan, so the text only describes the steps.
 func (a *app) screenAfterPlan(command string, forced ...[]string) render.CommandInfo {
 	r := a.screen(command, forced...)
 	r.Consistent = hint.Say("run `undo DIR` on each store; then collect and plan again, with " +

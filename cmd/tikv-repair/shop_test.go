@@ -28,7 +28,7 @@ func (s *site) sumUp(table string) (rows, sum int) {
 	return rows, sum
 }
 
-// The last command of check makes transactions whole, although T is inside ADD INDEX.
+// The last command of check makes transactions consistent, although T is inside ADD INDEX.
 func TestShopIsLostDuringAJob(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	out, _ := s.run(0, "check --json --html /page.html /pd /store0")

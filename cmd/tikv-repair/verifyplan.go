@@ -29,8 +29,8 @@ type verifiedPlan struct {
 	// NotCompared counts the regions whose hashes prove nothing: a replica is on a store that was
 	// not given, or raw pairs may have expired.
 	NotCompared int `json:"regions_not_compared"`
-	// Consistency is the plan's verdict on whole transactions. It is only copied from the plan, and
-	// does not affect Holds.
+	// Consistency is the plan's verdict on consistent transactions. It is only copied from the
+	// plan, and does not affect Holds.
 	Consistency *report.Consistency `json:"consistency,omitempty"`
 }
 

@@ -47,7 +47,7 @@ func (p *ClusterStart) Where() string    { return humanize.Stores(p.Stores) }
 // StoresUnfit: no store has an error of its own, but together they need a repair.
 type StoresUnfit struct {
 	Regions int `json:"regions"` // that recover would change
-	// Since is the time after which transactions may be partial; "": they are whole.
+	// Since is the time after which transactions may be partial; "": they are consistent.
 	Since string `json:"consistent_time,omitempty"`
 	// Partial counts the transactions that are proven to be partially committed.
 	Partial int      `json:"partial_transactions,omitempty"`

@@ -174,7 +174,7 @@ func (s *search) isRewriteFileDamaged(path string, seq uint64) (bool, error) {
 		// The file has no batch. That alone is normal: most stores have one with only a header.
 		return info.Size() <= 0, nil
 	}
-	return !outline.Whole, nil
+	return !outline.IsIntact, nil
 }
 
 // placeRaftFile pairs f with the path of file seq of the queue q in the store's raft directory.

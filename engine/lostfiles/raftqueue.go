@@ -24,7 +24,7 @@ func (s *search) readAppendQueue(paths map[uint64]string) (queue, error) {
 			return nil, err
 		}
 		_, hasNext := paths[seq+1]
-		if outline != nil && (outline.Whole || !hasNext) {
+		if outline != nil && (outline.IsIntact || !hasNext) {
 			usable[seq] = outline
 		}
 	}
@@ -115,5 +115,5 @@ func fitsBetween(left, o, right *raftlog.Outline) bool {
 	if right == nil {
 		return true
 	}
-	return o.Whole && right.Continues(o)
+	return o.IsIntact && right.Continues(o)
 }

@@ -9,7 +9,7 @@ import (
 
 // This file replaces missing or damaged SSTs and blob files by candidates: stray files, for example
 // from lost+found. A candidate must have the exact size that the MANIFEST records. It must also
-// read without damage and match the MANIFEST's description; the two functions named Whole test
+// read without damage and match the MANIFEST's description; the two functions named IsIntact test
 // that. The replacement happens only in the view of the Result.
 
 // candidatesBySize returns the candidates by their size in bytes.
@@ -59,7 +59,7 @@ func (s *search) addSSTs(r *Result, db database, st *manifest.State) error {
 						return false, err
 					}
 				}
-				return rocks.Whole(fs, path, f.FileMeta)
+				return rocks.IsIntact(fs, path, f.FileMeta)
 			})
 		if err != nil {
 			return err
@@ -104,7 +104,7 @@ func (s *search) addBlobs(r *Result) error {
 	for _, f := range m.Sorted() {
 		err := s.replaceIfDamaged(r, File{Kind: Blob, Path: s.fs.PathJoin(dir, f.Name())},
 			sized[f.Size],
-			func(fs fsys.FS, _ bool) (bool, error) { return m.Whole(fs, dir, f) })
+			func(fs fsys.FS, _ bool) (bool, error) { return m.IsIntact(fs, dir, f) })
 		if err != nil {
 			return err
 		}

@@ -9,8 +9,8 @@ import (
 
 // Outline describes one file of raft-engine, so that its place among the others can be found.
 type Outline struct {
-	// Whole: the file decodes to its end. Preallocated zeros after the last batch make it false.
-	Whole bool
+	// IsIntact: the file decodes to its end. Preallocated zeros after the last batch make it false.
+	IsIntact bool
 	// first and next are, by region, the first entry of the file, and the one after its last.
 	first, next map[uint64]uint64
 }
@@ -38,7 +38,7 @@ func ReadOutline(fs fsys.FS, path string, seq uint64) (*Outline, error) {
 	if err != nil || s.batches == 0 {
 		return nil, err
 	}
-	o.Whole = s.bad == nil
+	o.IsIntact = s.bad == nil
 	return o, nil
 }
 

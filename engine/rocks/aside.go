@@ -38,5 +38,5 @@ func (p *Pass) Leave() {
 	}
 }
 
-// Whole tells whether the pass reads all tables without Join.
-func (p *Pass) Whole() bool { return len(p.aside) == 0 }
+// ReadsAll tells whether the pass reads all tables without Join.
+func (p *Pass) ReadsAll() bool { return len(p.aside) == 0 }

@@ -95,9 +95,9 @@ func foreignTo(f *manifest.FileMeta) func(*sst.Properties) bool {
 	}
 }
 
-// Whole tells whether an SST reads without damage, and has the size, the keys and the sequence
+// IsIntact tells whether an SST reads without damage, and has the size, the keys and the sequence
 // numbers that the MANIFEST says.
-func Whole(fs fsys.FS, path string, f *manifest.FileMeta) (bool, error) {
+func IsIntact(fs fsys.FS, path string, f *manifest.FileMeta) (bool, error) {
 	const unknownCF = ""
 	violations := checkTable(fs, path, unknownCF, LevelFile{FileMeta: f}, nil, func(*sst.Reader) {})
 	if len(violations) == 0 {

@@ -7,11 +7,11 @@ import (
 // This file fills a view with the records of the write-ahead logs. If they are damaged, it chooses
 // between stopping at the damage and reading on.
 
-// replayAsAsked replays the logs as o.Logs asks, and sets db.Salvaged. With LogsWhole it salvages
+// replayAsAsked replays the logs as o.Logs asks, and sets db.Salvaged. With LogsIntact it salvages
 // at once: it takes every readable record, also after damage. Otherwise it follows RocksDB's rules
 // first, and may then replay a second time.
 func (db *DB) replayAsAsked(cfs map[uint32]*CF, o Options) (*wal.Report, error) {
-	db.Salvaged = o.Logs == LogsWhole
+	db.Salvaged = o.Logs == LogsIntact
 	first, err := db.replay(cfs, o.Stop, db.Salvaged, nil)
 	if err != nil {
 		return nil, err

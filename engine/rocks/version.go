@@ -34,14 +34,14 @@ type LogUse uint8
 
 const (
 	// LogsReplayed takes the records that RocksDB would replay. If RocksDB would refuse the logs,
-	// it acts like LogsWhole.
+	// it acts like LogsIntact.
 	LogsReplayed LogUse = iota
 	// LogsCut takes the records before the first damage, which gives an earlier state of the
 	// database, as after a power failure. That is impossible if a column family has flushed later
-	// records. Then it acts like LogsWhole.
+	// records. Then it acts like LogsIntact.
 	LogsCut
-	// LogsWhole takes every readable record, also after damage.
-	LogsWhole
+	// LogsIntact takes every readable record, also after damage.
+	LogsIntact
 )
 
 // loadVersion returns the version of the database. rep is nil unless the version was rebuilt from

@@ -27,7 +27,7 @@ func (c *Cluster) LeavesServersHeld() bool {
 // entire cluster is held, resume ignores its arguments, and works on all nodes.
 func (c *Cluster) argsDuringHold() ([]string, error) {
 	state, args := c.State(), c.request.Args
-	holdsEntireCluster := state.Scope.Whole
+	holdsEntireCluster := state.Scope.IsEntire
 	switch name := c.request.Command; {
 	case !state.Holds:
 		return args, nil

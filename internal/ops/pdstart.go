@@ -64,7 +64,7 @@ func (c *Cluster) NewPDStart(ctx context.Context) *PDStart {
 	p := &PDStart{cluster: c}
 	if state := c.State(); state.HasStarted(deploy.PD) {
 		// That run may have made a new PD on a member that the repair had lost.
-		if state.Scope.Whole {
+		if state.Scope.IsEntire {
 			p.readmit(c.LeftOut.Of(deploy.PD).Without(state.Scope.Out))
 		}
 		return p

@@ -98,7 +98,7 @@ func (c *Cluster) planStop(ctx context.Context) (deploy.Change, error) {
 	if c.IsHolding() && !c.request.isNewRepair() {
 		scope.Out = c.State().Scope.Out
 	}
-	scope.HasNoPDLeader = c.Capabilities().StopsInOrder && scope.Whole && !c.hasPDLeader(ctx)
+	scope.HasNoPDLeader = c.Capabilities().StopsInOrder && scope.IsEntire && !c.hasPDLeader(ctx)
 	return c.Stop(ctx, scope)
 }
 

@@ -188,7 +188,7 @@ func (c *Cluster) HasAllStores() bool {
 // scope returns the part of the cluster that the run is about.
 func (c *Cluster) scope() deploy.Scope {
 	return deploy.Scope{Nodes: slices.Concat(c.ArgNodes, c.pdFlagNodes), Out: c.LeftOut,
-		Named: c.Named(), Whole: c.HasAllStores(), IsRepair: c.request.isNewRepair()}
+		Named: c.Named(), IsEntire: c.HasAllStores(), IsRepair: c.request.isNewRepair()}
 }
 
 // Command returns a command for the deployment, without other arguments.

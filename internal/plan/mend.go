@@ -35,8 +35,8 @@ type OtherReplicas string
 
 // The answers of the operator. If there is none and it matters, the plan is refused.
 const (
-	OthersWhole OtherReplicas = "whole" // damaged replicas are deleted, and PD makes new ones
-	OthersLost  OtherReplicas = "lost"  // damaged replicas stay with their gaps
+	OthersIntact OtherReplicas = "whole" // damaged replicas are deleted, and PD makes new ones
+	OthersLost   OtherReplicas = "lost"  // damaged replicas stay with their gaps
 )
 
 // Made tells whether an existing plan was made with the arguments m. Other commands than mend have

@@ -67,7 +67,7 @@ type Plan struct {
 	// SameRows names the tables to hash when verifying that replicas are equal after a rewind. It
 	// is set if a rewind changes a region with several replicas.
 	SameRows *SameRows `json:"same_rows,omitempty"`
-	// Consistency says whether transactions stay whole.
+	// Consistency says whether transactions stay consistent.
 	Consistency *report.Consistency `json:"consistency,omitempty"`
 	// Price is what the rewind deletes; nil if the stores have not previewed it.
 	Price *report.Price `json:"price,omitempty"`

@@ -75,7 +75,7 @@ func (w witnesses) members() (all []losscheck.Member) {
 // the other stores for their descriptors, and plans again, so that these replicas get tombstones.
 func (d *driver) findForgottenPeers(ctx context.Context) error {
 	m, own := d.options.Plan.Mend, d.stores[0]
-	if d.options.Others == nil || !d.mode.isMend || !m.Alone || m.Others != plan.OthersWhole {
+	if d.options.Others == nil || !d.mode.isMend || !m.Alone || m.Others != plan.OthersIntact {
 		return nil
 	}
 	if recordsLost, _ := d.findLostRecords(own.StoreID); !recordsLost {

@@ -11,7 +11,7 @@ import (
 )
 
 // Claims are the statements of a repair about its result. The zero value claims that nothing is
-// lost, and that transactions are whole.
+// lost, and that transactions are consistent.
 type Claims struct {
 	T            mvcc.TS // of a rewind; 0: none
 	MayBePartial bool
@@ -53,7 +53,7 @@ const (
 	// GivenUp also excuses commits that a disk holds.
 	GivenUp
 	// IfNotIdle is NotOnDisk for keys that the repair takes for idle. If a commit is missing there,
-	// the repair does not claim that transactions are whole.
+	// the repair does not claim that transactions are consistent.
 	IfNotIdle
 )
 

@@ -296,9 +296,9 @@ func (v *verdict) judgeRow(row string, want, got version) {
 	if v.allSay("Data loss: none") {
 		tell(falseClaim, `: "Data loss: none"`)
 	}
-	// These two words allow for writes that only lost stores had, if their transactions are gone
-	// whole. "Verified" also allows for tables that showed no recent write, unless the raft logs of
-	// a survivor prove a partial transaction.
+	// These two words allow for writes that only lost stores had, if their transactions are
+	// entirely gone. "Verified" also allows for tables that showed no recent write, unless the raft
+	// logs of a survivor prove a partial transaction.
 	wrong := held || got.commit >= want.commit || v.isPartial(row, want)
 	if wrong && v.allSay("Transactions: proven consistent") {
 		tell(falseClaim, `: "proven consistent"`)

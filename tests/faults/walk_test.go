@@ -243,7 +243,7 @@ func walk(t *testing.T, c *cluster, dir string, f fault) {
 
 // mends mends the victim, and judges the result. It returns false if mend leaves work to recover.
 func (c *cluster) mends(t *testing.T, v victim) bool {
-	o := mends.Options{Others: plan.OthersWhole, RaftLost: true}
+	o := mends.Options{Others: plan.OthersIntact, RaftLost: true}
 	if *mendFirst == "stores" {
 		o.Stores = slices.DeleteFunc(slices.Clone(c.dirs),
 			func(d string) bool { return d == v.dir })

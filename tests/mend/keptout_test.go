@@ -69,7 +69,7 @@ func TestDeletedReplicasCanComeBack(t *testing.T) {
 				continue
 			}
 			t.Run(s.name+"/"+strings.ReplaceAll(d.name, " ", "-"), func(t *testing.T) {
-				deleted += len(w.mend(t, plan.OthersWhole).Lines)
+				deleted += len(w.mend(t, plan.OthersIntact).Lines)
 				if ids := w.keptOut(t); len(ids) > 0 {
 					t.Errorf("TiKV cannot create replicas of regions %v", ids)
 				}

@@ -111,7 +111,7 @@ func TestLostIngest(t *testing.T) {
 	for _, c := range []struct {
 		others plan.OtherReplicas
 		says   string
-	}{{"", "other-replicas"}, {plan.OthersLost, "ingest-file"}, {plan.OthersWhole, ""}} {
+	}{{"", "other-replicas"}, {plan.OthersLost, "ingest-file"}, {plan.OthersIntact, ""}} {
 		w := &world{store{name, dir}, fixtures.Mem(t, name)}
 		inFile("db", ".log", false, cut(0.5))(t, w)
 		fs := fixtures.Disk(w.mem)

@@ -24,7 +24,7 @@ func TestInterruptedBesideOtherStores(t *testing.T) {
 	const name, dir = "v857-power3", "/store1"
 	damaged := newWorld(t, store{name, dir})
 	damaged.edit(t, damaged.path("db/000024.sst"), flip(0.4))
-	for _, o := range []mends.Options{{Others: plan.OthersWhole, Threads: 1},
+	for _, o := range []mends.Options{{Others: plan.OthersIntact, Threads: 1},
 		{Others: plan.OthersLost, Threads: 1}} {
 		var writes atomic.Int64
 		whole := &world{damaged.store, damaged.durable(t)}

@@ -38,7 +38,7 @@ func Run(ctx context.Context, fs fsys.FS, dir string, o Options) (*agent.Result,
 	if o.Threads == 0 {
 		to.Threads = 2
 	}
-	if o.Others == plan.OthersWhole && len(o.Stores) == 0 { // the operator vouches for the rows
+	if o.Others == plan.OthersIntact && len(o.Stores) == 0 { // the operator vouches for the rows
 		to.Plan.Forced = []string{new(problem.RowsNotCompared).Name()}
 	}
 	if o.PD != "" {

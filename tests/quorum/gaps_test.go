@@ -100,7 +100,7 @@ func TestAllReplicasDeletedByMend(t *testing.T) {
 	for _, dir := range dirs {
 		flip(dir+"/db/000004.log", .9)(t, a.mem)
 		_, err := mends.Run(t.Context(), fixtures.Disk(a.mem), dir,
-			mends.Options{Others: plan.OthersWhole})
+			mends.Options{Others: plan.OthersIntact})
 		must(t, err)
 	}
 	a.read(t, dirs)

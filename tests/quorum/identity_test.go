@@ -52,7 +52,7 @@ func TestTwoIdentitiesLost(t *testing.T) {
 	if next := errs.Next(err); !strings.Contains(next, "tikv-repair mend /store") {
 		t.Fatalf("%v\nnext: %s", err, next)
 	}
-	o := mends.Options{Others: plan.OthersWhole}
+	o := mends.Options{Others: plan.OthersIntact}
 	if _, err := mends.Run(t.Context(), fixtures.Disk(mem), "/store2", o); err == nil ||
 		!strings.Contains(errs.Next(err), "--store-id") {
 		t.Fatalf("%v\nnext: %s", err, errs.Next(err))

@@ -134,7 +134,7 @@ func addedRows(t *testing.T, mem *vfs.MemFS, dir string) string {
 
 // Each store has a damaged SST in the region of the keys y0 to y8, so no replica is whole. Together
 // they have all records. After the repair, clients read the rows from before the damage.
-func TestJoinKeepsTransactionsWhole(t *testing.T) {
+func TestJoinKeepsTransactionsConsistent(t *testing.T) {
 	fixtures.Long(t)
 	t.Parallel()
 	w, l := writeRecord, lockRecord

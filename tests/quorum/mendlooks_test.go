@@ -24,9 +24,9 @@ func TestMendLooksAtOtherStores(t *testing.T) {
 		{"whole stores", "", mends.Options{Stores: []string{"/store0", "/store2"}},
 			false, false, false},
 		{"one other store", "", mends.Options{Stores: []string{"/store0"}}, false, false, false},
-		{"another damaged store", "/store0", mends.Options{Others: plan.OthersWhole,
+		{"another damaged store", "/store0", mends.Options{Others: plan.OthersIntact,
 			Stores: []string{"/store0", "/store2"}}, false, false, false},
-		{"no look", "", mends.Options{Others: plan.OthersWhole}, true, false, true},
+		{"no look", "", mends.Options{Others: plan.OthersIntact}, true, false, true},
 	} {
 		t.Run(c.what, func(t *testing.T) {
 			damage := cuts(flip("/store1"+table, .4))

@@ -56,11 +56,11 @@ func TestStoresAreLostOnHosts(t *testing.T) {
 	c.work(60)
 	c.lose(2, 3, 4)
 	c.toHosts()
-	if !c.repair(c.advisedForWholeBooks()) {
+	if !c.repair(c.advisedForConsistentBooks()) {
 		t.Fatal("no store has changed")
 	}
 	c.resume()
-	c.whole()
+	c.consistent()
 }
 
 // isRoot is false for the root of a user namespace, which has only one user.

@@ -32,9 +32,9 @@ func TestSurvivorWasBeingScaledIn(t *testing.T) {
 	c.freeze(1) // so that store 0 keeps its peers
 	c.scaleIn(0)
 	c.lose(2, 3, 4)
-	c.repair(append(c.advisedForWholeBooks(), "--quick"))
+	c.repair(append(c.advisedForConsistentBooks(), "--quick"))
 	c.makeUpForQuick(c.resumeForSteps())
-	c.whole()
+	c.consistent()
 }
 
 // makeUpForQuick types the commands with which resume has ended, while TiKV runs.

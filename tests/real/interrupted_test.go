@@ -32,9 +32,9 @@ func TestInterruptionAndPartialUndo(t *testing.T) {
 	c.follow(c.status("partly undone"), "undo")
 	c.status("undone")
 
-	c.repair(c.advisedForWholeBooks())
+	c.repair(c.advisedForConsistentBooks())
 	c.resume()
-	c.whole()
+	c.consistent()
 }
 
 func (c *cluster) fenced(i int) bool {

@@ -64,9 +64,9 @@ func (c *cluster) advised() []string {
 	return c.ending(c.checkAll())
 }
 
-// advisedForWholeBooks is advised for an operator who accepts no partial transaction. If check
+// advisedForConsistentBooks is advised for an operator who accepts no partial transaction. If check
 // finds that a rewind cures too few, the operator takes the alternative that it prints.
-func (c *cluster) advisedForWholeBooks() []string {
+func (c *cluster) advisedForConsistentBooks() []string {
 	c.Helper()
 	output := c.checkAll()
 	command := c.ending(output)

@@ -46,9 +46,9 @@ func TestStoresAreLost(t *testing.T) {
 	c.freeze(0)
 	c.work(60)
 	c.lose(2, 3, 4)
-	c.repair(c.advisedForWholeBooks())
+	c.repair(c.advisedForConsistentBooks())
 	c.resume()
-	c.whole()
+	c.consistent()
 }
 
 func TestOnlyLearnersAreLeft(t *testing.T) {
@@ -58,9 +58,9 @@ func TestOnlyLearnersAreLeft(t *testing.T) {
 	c.work(60)
 	c.thaw(3, 200*time.Millisecond)
 	c.lose(0, 1, 2)
-	c.repair(c.advisedForWholeBooks())
+	c.repair(c.advisedForConsistentBooks())
 	c.resume()
-	c.whole()
+	c.consistent()
 }
 
 func TestDRAutoSyncWasAsync(t *testing.T) {
@@ -71,9 +71,9 @@ func TestDRAutoSyncWasAsync(t *testing.T) {
 	c.work(60)
 	c.thaw(2, 200*time.Millisecond)
 	c.lose(0, 1)
-	c.repair(c.advisedForWholeBooks())
+	c.repair(c.advisedForConsistentBooks())
 	c.resume()
-	c.whole()
+	c.consistent()
 }
 
 var twoSites = layout{zones: "east east west",
@@ -102,7 +102,7 @@ func TestRestoredFromSnapshots(t *testing.T) {
 	c.restore(servers...)
 	c.repair(c.advised(), "pd-behind-store")
 	c.resume()
-	c.whole()
+	c.consistent()
 }
 
 func TestReleaseCorruptedRows(t *testing.T) {
@@ -114,7 +114,7 @@ func TestReleaseCorruptedRows(t *testing.T) {
 	c.crash()
 	c.repair(c.readme("A release or a person", good))
 	c.resume()
-	c.whole()
+	c.consistent()
 }
 
 func TestFilesOfSeveralStoresAreDamaged(t *testing.T) {

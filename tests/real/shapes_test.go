@@ -50,7 +50,7 @@ func TestLargeTransaction(t *testing.T) {
 	})
 	c.work(100)
 	c.lose(2, 3)
-	c.wholeIfVerified()
+	c.consistentIfVerified()
 	large := func(x bank.Commit) bool { return len(x.Changes) == len(now) }
 	if slices.ContainsFunc(c.intact, large) {
 		t.Error("the scenario has missed its aim: the survivors have the whole transaction")
@@ -88,7 +88,7 @@ func TestRareWrites(t *testing.T) {
 			c.freeze(1)
 			c.transferRarely(3)
 			c.lose(2, 3)
-			c.wholeIfVerified()
+			c.consistentIfVerified()
 		})
 	}
 }
@@ -107,7 +107,7 @@ func TestRareWritesAndCompactedLogs(t *testing.T) {
 	c.transferRarely(2)
 	c.transferUntilCompacted(0, near)
 	c.lose(2, 3)
-	c.wholeIfVerified()
+	c.consistentIfVerified()
 }
 
 // A store gets its only table after the last rare transfer. It ends early, but lacks nothing.
@@ -117,7 +117,7 @@ func TestNewStoreIsIdle(t *testing.T) {
 	c.tableApart(far, 1, 2, 3)
 	time.Sleep(15 * time.Second)
 	c.lose(2, 3)
-	c.wholeIfVerified()
+	c.consistentIfVerified()
 	last := c.intact[len(c.intact)-1].CommitTS
 	if price := last.Time().Sub(cmp.Or(c.claims.T, last).Time()); price > 10*time.Second {
 		t.Errorf("the idle store has cost %s", price)
@@ -167,12 +167,13 @@ func TestWideBank(t *testing.T) {
 	c.bank.mu.Unlock()
 	c.work(400)
 	c.lose(1, 2)
-	c.wholeIfVerified()
+	c.consistentIfVerified()
 }
 
-// wholeIfVerified repairs the loss of stores, and allows partial transactions only if the repair
-// has not said "verified". That it takes a table for idle is no excuse. It logs the price of T.
-func (c *cluster) wholeIfVerified() {
+// consistentIfVerified repairs the loss of stores, and allows partial transactions only if the
+// repair has not said "verified". That it takes a table for idle is no excuse. It logs the price of
+// T.
+func (c *cluster) consistentIfVerified() {
 	c.Helper()
 	c.repair(c.advised())
 	for i, l := range c.claims.Losses {

@@ -260,8 +260,8 @@ func (c *cluster) nothingLost() {
 	}
 }
 
-// whole is verdict for a repair that must say that transactions are whole.
-func (c *cluster) whole() {
+// consistent is verdict for a repair that must say that transactions are consistent.
+func (c *cluster) consistent() {
 	c.Helper()
 	c.verdict()
 	if c.claims.MayBePartial {

@@ -49,9 +49,10 @@ func (p *Page) tiles(m *regionMap, loss *loss.Summary) []tile {
 		switch {
 		case c.State == report.TxnsPartial:
 			t.Figure, t.Mood = "Inconsistent", "error"
-		case c.State == report.TxnsWhole:
+		case c.State == report.TxnsConsistent:
 			t.Figure, t.Mood = "Consistent", "ok"
-		// Transactions are whole, provided that the tables without recent writes were really idle.
+		// Transactions are consistent, provided that the tables without recent writes were really
+		// idle.
 		case c.Verified():
 			t.Figure, t.Mood = "Likely consistent", ""
 		}

@@ -195,8 +195,8 @@ func (l *timeLine) addMarks(consistentTS mvcc.TS) {
 	}
 }
 
-// unusedConsistentTS returns the time to which the operator could rewind for whole transactions.
-// It is 0 if the plan has no such time, or already rewinds that far.
+// unusedConsistentTS returns the time to which the operator could rewind for consistent
+// transactions. It is 0 if the plan has no such time, or already rewinds that far.
 func unusedConsistentTS(repairPlan *plan.Plan) mvcc.TS {
 	if c := repairPlan.Consistency; c != nil && (repairPlan.ToTS == 0 || c.TS < repairPlan.ToTS) {
 		return c.TS

@@ -76,7 +76,7 @@ type timeCase struct {
 func timeLines() map[string]timeCase {
 	rewound := ending(&plan.Plan{ToTS: noon(0), FailedStores: []uint64{7, 8},
 		Losses: losing(lacks(80, plan.FatePossible, noon(-2*second), noon(0))),
-		Consistency: &report.Consistency{State: report.TxnsWhole, TS: noon(0),
+		Consistency: &report.Consistency{State: report.TxnsConsistent, TS: noon(0),
 			Time: noon(0).RFC3339()}},
 		noon(6*second), noon(-second), noon(2*second))
 	rewound.Loss(&repair.RewindEffect{Newest: noon(6 * second), Logical: repair.Counts{

@@ -281,7 +281,7 @@ func (v *view) setVerdict(p *Page, failed error) {
 	} else if dry {
 		did = "dry run, nothing was written"
 	}
-	var txns *report.Consistency // says whether the transactions are whole after the plan
+	var txns *report.Consistency // says whether the transactions are consistent after the plan
 	if p.plan != nil {
 		txns = p.plan.Verdict()
 	}

@@ -34,9 +34,9 @@ func addDone(d *term.Doc, verified bool, seconds float64, what string) {
 }
 
 // isVerified tells whether a repair may end with "Done and verified", instead of only "Done". Its
-// transactions must be verified as whole, and no id counter of TiDB may be behind the data. The
-// plan must also delete no rows that a store still had (p.Deleted), cut no job that ingests, and
-// leave no record that is known to be wrong. Nor may --quick have left old data unread.
+// transactions must be verified as consistent, and no id counter of TiDB may be behind the data.
+// The plan must also delete no rows that a store still had (p.Deleted), cut no job that ingests,
+// and leave no record that is known to be wrong. Nor may --quick have left old data unread.
 func isVerified(p *plan.Plan) bool {
 	isWrong := func(r problem.Record) bool { return r.Name == new(problem.TimestampOrder).Name() }
 	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0 &&

@@ -35,7 +35,7 @@ func has(t *testing.T, text string, parts ...string) {
 // disaster has much of everything.
 func disaster() *repair.Overview {
 	p := &plan.Plan{Final: true, FailedStores: []uint64{1, 5, 9}, ToTS: at, ToTime: at.RFC3339(),
-		Consistency: &report.Consistency{State: report.TxnsWhole}, Losses: &plan.Losses{},
+		Consistency: &report.Consistency{State: report.TxnsConsistent}, Losses: &plan.Losses{},
 		Summary: plan.Totals{Rewound: 41200, Tombstoned: 46}}
 	lost := &repair.RewindEffect{Newest: at + 1089*second,
 		Logical: repair.Counts{Versions: 880410, Rows: 412380, RowsNow: 96e6, RowsAtT: 95e6}}
@@ -90,9 +90,9 @@ func TestDisasterFitsAScreen(t *testing.T) {
 }
 
 // "None" is a promise: transactions that are partial, or may be, are a loss.
-func TestNoneOnlyIfWhole(t *testing.T) {
+func TestNoneOnlyIfConsistent(t *testing.T) {
 	for want, c := range map[string]report.Consistency{
-		"Data loss: none\n":           {State: report.TxnsWhole},
+		"Data loss: none\n":           {State: report.TxnsConsistent},
 		"certain  parts of committed": {State: report.TxnsPartial, PartialCount: 3},
 		"possible  parts of transactio": {State: report.TxnsNotProvable,
 			Behind: report.Tables{Regions: 1}},

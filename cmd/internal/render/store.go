@@ -27,7 +27,7 @@ func (r CommandInfo) Apply(p *plan.Plan, res *agent.Result) *term.Doc {
 	problems.notes = append(problems.notes, lostRecords(res)...)
 	loss, rewound := r.summarizeStore(res, p), repair.LossOf(res.Preview)
 	// The section on data loss prints this advice if a rewind would make partial transactions
-	// whole.
+	// consistent.
 	r.Consistent = hint.Words("collect and plan again, with --to-ts consistent")
 	causes := map[uint64]string{}
 	for i := range p.Regions {

@@ -18,11 +18,11 @@ import (
 
 // This file words the verdict on transactions, a report.Consistency. It has three levels:
 //   - PartialCount counts the transactions that are known to be partial.
-//   - Holds says that nothing speaks against whole transactions.
+//   - Holds says that nothing speaks against consistent transactions.
 //   - Verified is stronger: it also needs a proof for each region with recent writes.
 
-// addTxnVerdict says whether transactions are whole, and offers a rewind if that would help. when
-// is inserted into the offer: "" in a preview, and " before TiKV starts" after the repair.
+// addTxnVerdict says whether transactions are consistent, and offers a rewind if that would help.
+// when is inserted into the offer: "" in a preview, and " before TiKV starts" after the repair.
 func (r CommandInfo) addTxnVerdict(d *term.Doc, p *plan.Plan, when string) {
 	c := p.Verdict()
 	verdict := recoverypoint.Verdict(c)

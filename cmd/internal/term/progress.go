@@ -186,8 +186,8 @@ type signLine struct {
 	Written int64    `json:"bytes_written"`
 	Seconds float64  `json:"seconds"`
 	Left    *float64 `json:"seconds_left,omitempty"`
-	// Whole is the same in all lines of a moment; nil until the command knows its total.
-	Whole *commandProgress `json:"command,omitempty"`
+	// Overall is the same in all lines of a moment; nil until the command knows its total.
+	Overall *commandProgress `json:"command,omitempty"`
 }
 
 type commandProgress struct {
@@ -201,7 +201,7 @@ func signJSON(r reading, s storeSign) signLine {
 		Unit: "bytes", Rows: s.Rows, Read: s.Read, Written: s.Written,
 		Seconds: s.Since.Seconds()}
 	if r.known {
-		l.Whole = &commandProgress{percent(r), r.elapsed.Seconds(), r.left.Seconds()}
+		l.Overall = &commandProgress{percent(r), r.elapsed.Seconds(), r.left.Seconds()}
 	}
 	if s.Counting == progress.Items {
 		l.Unit = s.Unit

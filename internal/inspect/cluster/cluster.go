@@ -212,7 +212,7 @@ func (c *Cluster) ForReaderAt(t mvcc.TS) *Cluster {
 
 // ignoresGapsOf is false once a merge has added the gaps of another region, and cleared GapSpans.
 func (c *Cluster) ignoresGapsOf(p Replica) bool {
-	return p.WholeFrom != 0 && p.WholeFrom <= c.readTS && p.GapSpans != nil
+	return p.IntactFrom != 0 && p.IntactFrom <= c.readTS && p.GapSpans != nil
 }
 
 // Reset takes back all that was applied to some stores in memory, so that they can be opened again.

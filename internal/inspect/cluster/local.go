@@ -34,8 +34,8 @@ type Local struct {
 	// replica may lack records, or "" if the replica is intact. It also returns the affected keys;
 	// nil means any key.
 	Gaps func(scan.Region) (string, []keyrange.Span)
-	// WholeFrom is optional beside Gaps, and returns Replica.WholeFrom.
-	WholeFrom func(scan.Region) mvcc.TS
+	// IntactFrom is optional beside Gaps, and returns Replica.IntactFrom.
+	IntactFrom func(scan.Region) mvcc.TS
 	// Strays is optional. It returns regions of which the store has no record, but may have rows.
 	// They become replicas of last resort, and may overlap other replicas.
 	Strays func() []raftstate.Region
@@ -238,8 +238,8 @@ func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead,
 		case l.Gaps != nil && mendGaps == "":
 			var keys []keyrange.Span
 			p.Gaps, keys = l.Gaps(r)
-			if p.Gaps != "" && l.WholeFrom != nil {
-				p.WholeFrom = l.WholeFrom(r)
+			if p.Gaps != "" && l.IntactFrom != nil {
+				p.IntactFrom = l.IntactFrom(r)
 			}
 			for _, k := range keyrange.Union(keys) {
 				p.GapSpans = append(p.GapSpans, scan.SpanOf(k.Start, k.End))

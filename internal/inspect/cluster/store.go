@@ -129,9 +129,9 @@ type Replica struct {
 	// GapSpans are the only keys that may lack records, sorted. If Gaps is set and GapSpans is
 	// nil, any key may lack records.
 	GapSpans []Span `json:",omitempty"`
-	// WholeFrom is set if GapSpans lack only old versions, as GC leaves them. Newer ones had
+	// IntactFrom is set if GapSpans lack only old versions, as GC leaves them. Newer ones had
 	// replaced them all by this time.
-	WholeFrom mvcc.TS `json:",omitempty"`
+	IntactFrom mvcc.TS `json:"WholeFrom,omitempty"`
 	// Stopped says why the entry after Index cannot be applied; "" if there is no such entry.
 	Stopped string `json:"stopped,omitempty"`
 

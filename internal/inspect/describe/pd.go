@@ -16,7 +16,7 @@ type PD struct {
 
 // PDRecovery explains what the replication state means for the surviving stores.
 type PDRecovery struct {
-	Verdict string   `json:"verdict"` // PDWhole, PDConsistentAt, PDUnknown, PDNoDR
+	Verdict string   `json:"verdict"` // PDComplete, PDConsistentAt, PDUnknown, PDNoDR
 	Words   []string `json:"words"`
 	Next    string   `json:"next,omitempty"`
 }
@@ -24,7 +24,7 @@ type PDRecovery struct {
 // The verdicts of a PDRecovery.
 const (
 	PDNoDR         = "no-dr"         // DR Auto-Sync is not on
-	PDWhole        = "complete"      // a surviving site has all data
+	PDComplete     = "complete"      // a surviving site has all data
 	PDConsistentAt = "consistent-at" // the data is consistent at min-resolved-ts only
 	PDUnknown      = "unknown"       // the PD directories do not show it
 )

@@ -27,7 +27,7 @@ func TestRecovery(t *testing.T) {
 		says      []string
 		next      bool
 	}{
-		{"sync, all of PD is here", pd.DRSync, pd.Certain, true, false, true, PDWhole,
+		{"sync, all of PD is here", pd.DRSync, pd.Certain, true, false, true, PDComplete,
 			[]string{"a surviving site is complete"}, false},
 		{"sync, on a member that was cut off", pd.DRSync, pd.Certain, false, false, true, PDUnknown,
 			[]string{"as long as this was the state", "state id 60 may not be the last state",

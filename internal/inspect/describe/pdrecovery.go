@@ -31,7 +31,7 @@ func explainRecovery(e *pd.Evidence) PDRecovery {
 		return say(PDNoDR, fmt.Sprintf("the mode is %s; the state of DR Auto-Sync is an old one",
 			orUnknown(e.DRMode, "majority")))
 	case e.DR.State == pd.DRSync:
-		r = say(PDWhole, "sync: every commit was on both sites; a surviving site is complete")
+		r = say(PDComplete, "sync: every commit was on both sites; a surviving site is complete")
 		if whyNotLast != "" {
 			r = say(PDUnknown, "sync: every commit was on both sites, so a surviving site "+
 				"was complete as long as this was the state", whyNotLast)

@@ -141,7 +141,7 @@ func hasLock(t *testing.T, s *scan.Store, start mvcc.TS) bool {
 // writer left on purpose or does not know the outcome of; everything else that is locked somewhere
 // is finished on the replica that has come furthest. No consistent cluster is called inconsistent,
 // and no single store of it either: a store applies in the order in which its leader did.
-func TestLimitsOfWholeClusters(t *testing.T) {
+func TestLimitsOfConsistentClusters(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range []string{"multi3-lost2", "multi3-merging-early", "multi3-merging-late",
 		"multi4-dr-learner", "multi5-lost3", "multi3-dr-autosync"} {

@@ -269,8 +269,8 @@ func (l *Limits) addConclusions(pd *report.PDReport, settled mvcc.TS) {
 }
 
 // addPDConclusions writes the conclusions from the timestamps of PD. ConsistentTS is a time at
-// which PD proves all transactions whole, or 0; ConsistentWhy has the reason. DRState is the state
-// of DR Auto-Sync, or "" without it. DRReserve, if set, is a reason to doubt that state.
+// which PD proves all transactions consistent, or 0; ConsistentWhy has the reason. DRState is the
+// state of DR Auto-Sync, or "" without it. DRReserve, if set, is a reason to doubt that state.
 func (l *Limits) addPDConclusions(say func(format string, args ...any)) {
 	p := l.PD
 	if p == nil {

@@ -182,8 +182,8 @@ type Scope struct {
 	Nodes, Out Nodes
 	// Named are the servers that the operator has typed as arguments.
 	Named Nodes
-	// Whole is true if Nodes has all stores that are not in Out.
-	Whole bool
+	// IsEntire is true if Nodes has all stores that are not in Out.
+	IsEntire bool
 	// IsRepair: the command is recover or reset.
 	IsRepair bool
 	// HasNoPDLeader: no server could shut down in order, so a stop need not wait for that.

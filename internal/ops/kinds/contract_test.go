@@ -203,7 +203,7 @@ func checkStop(t trial, d deploy.Deployment) {
 	if state := d.State(); state.Holds || len(state.Running) > 0 {
 		t.Errorf("a stopped cluster without a repair: %+v", state)
 	}
-	scope := deploy.Scope{Nodes: d.Topology().Nodes.Of(deploy.Servers...), Whole: true,
+	scope := deploy.Scope{Nodes: d.Topology().Nodes.Of(deploy.Servers...), IsEntire: true,
 		IsRepair: true}
 	stop, err := d.Stop(t.Context(), scope)
 	if err != nil {

@@ -252,7 +252,7 @@ func (c *cluster) State() deploy.State {
 	return deploy.State{Holds: len(r.Pods) > 0, Outside: c.outside,
 		Running: all.Where(func(n deploy.Node) bool { return c.runs(c.serverOf(n.Host)) }),
 		Scope: deploy.Scope{Nodes: all.Named(r.Pods...), Out: all.Named(r.Out...),
-			Whole: r.Whole},
+			IsEntire: r.IsEntire},
 		Held: c.heldBy(r), Finishing: r.Finishing, Resume: r.resume}
 }
 

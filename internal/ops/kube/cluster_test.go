@@ -171,12 +171,12 @@ func TestHoldIsAsSmallAsItsCommand(t *testing.T) {
 		named := servers.Where(func(n deploy.Node) bool {
 			return mask>>slices.Index(servers, n)&1 == 1
 		})
-		whole, want := len(named.Of(deploy.TiKV)) == 3, named
-		if whole {
+		isEntire, want := len(named.Of(deploy.TiKV)) == 3, named
+		if isEntire {
 			want = c.allNodes()
 		}
-		r, err := c.planHold(deploy.Scope{Nodes: named, Named: named, Whole: whole})
-		if err != nil || r.Whole != whole || !slices.Equal(r.Pods, want.IDs()) {
+		r, err := c.planHold(deploy.Scope{Nodes: named, Named: named, IsEntire: isEntire})
+		if err != nil || r.IsEntire != isEntire || !slices.Equal(r.Pods, want.IDs()) {
 			t.Errorf("%s: %+v, %v", named.IDs(), r, err)
 		}
 	}
@@ -205,7 +205,7 @@ func TestHoldRefusesAPartOfACluster(t *testing.T) {
   status: {%s}
 - metadata: {name: other, namespace: ns}
   spec: {%s}`, c.spec, c.status, c.otherSpec)})
-		_, err := cluster.planHold(deploy.Scope{Whole: true})
+		_, err := cluster.planHold(deploy.Scope{IsEntire: true})
 		if says(err, c.outside) != (c.outside != "") {
 			t.Errorf("%+v: %v", c, err)
 		}

@@ -6,7 +6,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 )
 
-// A hold keeps servers stopped for a repair. If it is for the entire cluster (Whole), it also
+// A hold keeps servers stopped for a repair. If it is for the entire cluster (IsEntire), it also
 // pauses tidb-operator. Its record, a ConfigMap, has the state before the hold. This file restores
 // that state.
 
@@ -19,7 +19,7 @@ func (c *cluster) Finish(deploy.Nodes) deploy.Change {
 		return deploy.Change{}
 	}
 	var change deploy.Change
-	if r.Whole && !r.WasPaused {
+	if r.IsEntire && !r.WasPaused {
 		change.Effects = []string{"unpause the operator"}
 	}
 	change.Effects = append(change.Effects, "let all stopped pods start again, with the original "+

@@ -30,11 +30,12 @@ const (
 // hold, Pods is empty.
 type record struct {
 	Format int `json:"format"`
-	// Pods are the servers that the hold keeps stopped. Whole means that the hold is for the entire
-	// cluster, and that tidb-operator is paused. Out are the servers that the repair has left out.
-	Pods  []string `json:"pods"`
-	Whole bool     `json:"whole,omitempty"`
-	Out   []string `json:"left_out,omitempty"`
+	// Pods are the servers that the hold keeps stopped. IsEntire means that the hold is for the
+	// entire cluster, and that tidb-operator is paused. Out are the servers that the repair has
+	// left out.
+	Pods     []string `json:"pods"`
+	IsEntire bool     `json:"whole,omitempty"`
+	Out      []string `json:"left_out,omitempty"`
 
 	// The state before the hold: spec.paused, the replicas of each StatefulSet, and the pods that
 	// existed.

@@ -24,7 +24,7 @@ func TestReleasedRecord(t *testing.T) {
 		t.Fatal(err)
 	}
 	err := c.readRecord(&m)
-	want := record{Format: 1, Pods: []string{"basic-pd-0", "basic-tikv-0"}, Whole: true,
+	want := record{Format: 1, Pods: []string{"basic-pd-0", "basic-tikv-0"}, IsEntire: true,
 		Out: []string{"basic-tikv-1"}, WasPaused: true, Replicas: map[string]int{"basic-tikv": 2},
 		Existed: []string{"basic-pd-0"}, Started: []deploy.Role{deploy.PD}, Finishing: true,
 		Packed: c.record.Packed, resume: read("resume-before-tikv.json"), saved: true}

@@ -30,7 +30,7 @@ type accessReview struct {
 // checkRights returns an error unless the user has all permissions to begin a hold, and to end it.
 // Otherwise the user could stop the servers, and be unable to start them. whole says that the hold
 // is for the entire cluster. The right to delete claims is not needed: someone else can do that.
-func (c *cluster) checkRights(ctx context.Context, whole bool) error {
+func (c *cluster) checkRights(ctx context.Context, isEntire bool) error {
 	rights := []right{
 		{Verb: "create", Resource: "pods"},
 		{Verb: "patch", Resource: "pods"},
@@ -44,12 +44,12 @@ func (c *cluster) checkRights(ctx context.Context, whole bool) error {
 	}
 	// A hold of the entire cluster pauses the operator. Under tidb-operator v1, which has
 	// TidbClusters, it also scales the StatefulSets.
-	if whole || c.paused {
+	if isEntire || c.paused {
 		resource, group, _ := strings.Cut(c.resource, ".")
 		rights = append(rights,
 			right{Verb: "patch", Group: group, Resource: resource, Name: c.name})
 	}
-	if whole && c.resource == tidbClusters {
+	if isEntire && c.resource == tidbClusters {
 		rights = append(rights, right{Verb: "get", Group: "apps", Resource: "statefulsets"},
 			right{Verb: "patch", Group: "apps", Resource: "statefulsets", Subresource: "scale"})
 	}

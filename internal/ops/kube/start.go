@@ -11,7 +11,7 @@ import (
 // stopped:
 //   - Our hold keeps Kubernetes from replacing their pods. c.record describes it, and release ends
 //     it for some servers.
-//   - A hold of the entire cluster (c.record.Whole) also pauses tidb-operator, until Finish.
+//   - A hold of the entire cluster (c.record.IsEntire) also pauses tidb-operator, until Finish.
 //   - The user may have suspended the cluster, with spec.suspendAction.
 
 // Start returns the change that starts the wanted servers. It also releases the other held pods of
@@ -73,7 +73,7 @@ func (c *cluster) recordStart(ctx context.Context, roles []deploy.Role,
 
 func (c *cluster) mustEndSuspension() bool {
 	isSuspended := c.wakePatch != ""
-	return isSuspended && c.record.Whole
+	return isSuspended && c.record.IsEntire
 }
 
 // startInOrder first starts the wanted servers, so that no empty pod can take their nodes. The

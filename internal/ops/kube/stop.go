@@ -17,8 +17,8 @@ import (
 // and deletes the pod. The containers end, but the object stays, so nobody can make a new pod of
 // that name. A server without a pod gets a placeholder: a dummy pod that is held in the same way.
 //
-// A hold of the entire cluster (Whole) also pauses tidb-operator, and scales the StatefulSets to 0.
-// The record, a ConfigMap, is saved before any change, so that resume can take all of it back.
+// A hold of the entire cluster (IsEntire) also pauses tidb-operator, and scales the StatefulSets to
+// 0. The record, a ConfigMap, is saved before any change, so that resume can take all of it back.
 
 const (
 	// finalizer keeps the pod of a held server from being replaced.
@@ -47,7 +47,7 @@ func (c *cluster) Stop(ctx context.Context, scope deploy.Scope) (deploy.Change, 
 	if err := c.checkHold(ctx, r, scope.Nodes); err != nil {
 		return deploy.Change{}, err
 	}
-	if r.Whole && !c.record.Whole {
+	if r.IsEntire && !c.record.IsEntire {
 		c.warnOfUpgrades(r)
 	}
 	change.Do = func(ctx context.Context) error {
@@ -85,7 +85,7 @@ func (c *cluster) planHold(scope deploy.Scope) (record, error) {
 	// Forget the progress of resume, so that the servers that it has started are held again.
 	r.Started, r.Finishing = nil, false
 
-	asksForCluster, holdsCluster := scope.Whole, r.Whole
+	asksForCluster, holdsCluster := scope.IsEntire, r.IsEntire
 	// If the cluster is down, a repaired store cannot start alone: it needs PD to start, too.
 	if asksForCluster || holdsCluster || c.isDown() {
 		return c.extendToCluster(r, scope)
@@ -99,7 +99,7 @@ func (c *cluster) extendToCluster(r record, scope deploy.Scope) (record, error) 
 		return r, c.refuse("it cannot stop these parts of the cluster: "+listOf(c.outside),
 			"see \"Several TidbClusters\" in docs/runbooks/kubernetes.md")
 	}
-	asksForCluster, holdsCluster := scope.Whole, r.Whole
+	asksForCluster, holdsCluster := scope.IsEntire, r.IsEntire
 	resumeHasBegun := len(c.record.Started) > 0 || c.record.Finishing
 	if resumeHasBegun && !asksForCluster {
 		return r, c.refuse("resume has begun to start the cluster",
@@ -113,7 +113,7 @@ func (c *cluster) extendToCluster(r record, scope deploy.Scope) (record, error) 
 	if asksForCluster { // later commands leave out the same servers
 		r.Out = nodes.Among(scope.Out).IDs()
 	}
-	r.Whole, r.Pods = true, nodes.IDs()
+	r.IsEntire, r.Pods = true, nodes.IDs()
 	return r, nil
 }
 
@@ -178,7 +178,7 @@ func (c *cluster) describeHold(r record) (effects []string) {
 			effects = append(effects, fmt.Sprintf(format, listOf(names)))
 		}
 	}
-	if r.Whole && !c.paused {
+	if r.IsEntire && !c.paused {
 		add("pause the operator: spec.paused of %s", []string{c.name})
 	}
 	var running, absent []string
@@ -191,7 +191,7 @@ func (c *cluster) describeHold(r record) (effects []string) {
 	}
 	add("stop these pods, which then stay Terminating: %s", running)
 	add("create placeholders, so that these pods cannot start: %s", absent)
-	if r.Whole {
+	if r.IsEntire {
 		add("scale these StatefulSets to 0: %s",
 			slices.Sorted(maps.Keys(c.countReplicas(c.heldBy(r)))))
 	}
@@ -206,7 +206,7 @@ func (c *cluster) describeHold(r record) (effects []string) {
 // finished. It runs before any server stops, so that such an obstacle costs no outage. needed are
 // the servers whose directories the command uses.
 func (c *cluster) checkHold(ctx context.Context, r record, needed deploy.Nodes) error {
-	if err := c.checkRights(ctx, r.Whole); err != nil {
+	if err := c.checkRights(ctx, r.IsEntire); err != nil {
 		return err
 	}
 	for name := range r.Replicas {
@@ -239,7 +239,7 @@ func (c *cluster) checkHold(ctx context.Context, r record, needed deploy.Nodes) 
 // hold stops the servers of the record that resume has not started. It stops the clients, then
 // TiKV, and then PD, because TiKV needs PD to shut down. It can be repeated.
 func (c *cluster) hold(ctx context.Context) error {
-	if err := c.setPaused(ctx, c.record.Whole || c.record.WasPaused); err != nil {
+	if err := c.setPaused(ctx, c.record.IsEntire || c.record.WasPaused); err != nil {
 		return err
 	}
 	held := c.heldBy(c.record)
@@ -256,7 +256,7 @@ func (c *cluster) hold(ctx context.Context) error {
 			return err
 		}
 	}
-	if !c.record.Whole {
+	if !c.record.IsEntire {
 		return nil
 	}
 	if err := c.readSets(ctx); err != nil {

@@ -125,7 +125,7 @@ func (r Repair) nextDuringHold() NextAction {
 	}
 	next := do(Check, "a repair has stopped the servers, and has changed no store. Find out what "+
 		"is wrong", r.Cluster.Command("check"))
-	if scope := r.Cluster.State().Scope; !scope.Whole {
+	if scope := r.Cluster.State().Scope; !scope.IsEntire {
 		next.Command = hint.Say("`check %D`", scope.Nodes.Dirs())
 	}
 	next.offersResume = true

@@ -86,7 +86,7 @@ func (e *examiner) diagnoseStore() (err error) {
 func (c *recommender) nextIfOthersAreDown(errors []problem.Problem) NextAction {
 	m := c.mending
 	needsOthers := c.deletion != nil || slices.ContainsFunc(errors, isCuredByTombstone) ||
-		m != nil && (m.Others == plan.OthersWhole || len(m.Refusals) > 0)
+		m != nil && (m.Others == plan.OthersIntact || len(m.Refusals) > 0)
 	if !needsOthers || !c.hasDeployment() || !c.Stores[0].HasOtherReplicas() {
 		return NextAction{}
 	}
@@ -136,14 +136,14 @@ func (c *recommender) nextMend(m *mendCommand) NextAction {
 	var flags []hint.Arg
 	var conditions hint.Message
 	recoverMayHelp := len(m.Refusals) > 0 && c.Stores[0].HasOtherReplicas()
-	if m.Others == plan.OthersWhole || recoverMayHelp {
+	if m.Others == plan.OthersIntact || recoverMayHelp {
 		conditions = c.adviseIfClusterIsDown()
 	}
 	instruction := "repair the store, then check again"
 	if m.Records {
 		flags = append(flags, hint.Args("--key all")...)
 	}
-	if m.Others == plan.OthersWhole {
+	if m.Others == plan.OthersIntact {
 		flags = append(flags, hint.Args("--other-replicas=whole")...)
 		instruction = "if the other stores run without errors, " + instruction
 	}
@@ -243,7 +243,7 @@ func (e *examiner) findMendCommand() (*mendCommand, error) {
 		slices.ContainsFunc(m.Refusals,
 			func(p problem.Record) bool { return p.Name == new(problem.OtherReplicas).Name() })
 	if needsOthers && !errs.IsInterrupted(m.Err) {
-		m.Others = plan.OthersWhole
+		m.Others = plan.OthersIntact
 		m.DryRun = e.planner.Mend(m.Mend, m.raftLost)
 	}
 	if errs.IsInterrupted(m.Err) {

@@ -64,7 +64,7 @@ func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, er
 	}
 	active := s.Nodes.Where(d.isActive)
 	if len(active) == 0 {
-		if enabled := s.Nodes.Where(d.isEnabled); len(enabled) > 0 && s.Whole {
+		if enabled := s.Nodes.Where(d.isEnabled); len(enabled) > 0 && s.IsEntire {
 			d.console.Warn("a reboot would start servers too early. To prevent it:\n  %s",
 				d.Command("disable", enabled))
 		}
@@ -75,7 +75,7 @@ func (d deployment) Stop(ctx context.Context, s deploy.Scope) (deploy.Change, er
 			Reason: "systemd keeps these servers running: " + strings.Join(active.IDs(), ", ") +
 				more + "; nothing was written"}
 	}
-	if !s.Whole || !s.IsRepair {
+	if !s.IsEntire || !s.IsRepair {
 		return refuse("")
 	}
 	remaining := d.Nodes.Without(s.Out)
@@ -132,11 +132,11 @@ func (d deployment) groupByHost(nodes deploy.Nodes) (hosts deploy.Nodes, units [
 }
 
 // AdviseStop returns the lines with which the operator stops the servers. If the command covers all
-// remaining stores (s.Whole), they kill all nodes but those in s.Out. Otherwise the cluster may
+// remaining stores (s.IsEntire), they kill all nodes but those in s.Out. Otherwise the cluster may
 // serve, and tiup stops only the named servers.
 func (d deployment) AdviseStop(s deploy.Scope) hint.Message {
 	lines := d.Kill(d.Nodes.Without(s.Out)).Commands
-	if !s.Whole {
+	if !s.IsEntire {
 		lines = d.change(s.Named, "stop").Commands
 		if d.Locked { // tiup stops nothing while an unfinished scale-out has its lock
 			lines = slices.Insert(lines, 0, d.Unlock())

@@ -268,9 +268,9 @@ func (f *Info) Latest(peers []*report.PeerReport) *raftstate.Region {
 	return Newest(f.Current(peers)).Region
 }
 
-// WholeSite returns the report of PD if the cluster uses DR Auto-Sync, and all stores of one of its
-// sites have reports; else nil.
-func (f *Info) WholeSite() *report.PDReport {
+// EntireSite returns the report of PD if the cluster uses DR Auto-Sync, and all stores of one of
+// its sites have reports; else nil.
+func (f *Info) EntireSite() *report.PDReport {
 	for _, p := range f.input.PD {
 		// Sites name the store label that tells the sites apart, and the values of that label for
 		// the primary and the DR site.

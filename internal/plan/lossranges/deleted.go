@@ -34,9 +34,10 @@ func AddDeleted(p *plan.Plan, d *problem.RowsDeleted) {
 }
 
 // withGivenUp returns a copy of the verdict c that lists the tables of the deleted rows in GivenUp.
-// The transactions of these rows may have other keys that stay, so they are no longer proven whole.
+// The transactions of these rows may have other keys that stay, so they are no longer proven
+// consistent.
 func withGivenUp(c report.Consistency, d *problem.RowsDeleted) *report.Consistency {
-	if c.State == report.TxnsWhole {
+	if c.State == report.TxnsConsistent {
 		c.State = report.TxnsNotProvable
 	}
 	// Regions is a lower bound: several stores may report the same regions, so a sum could be too

@@ -137,7 +137,7 @@ type discardedLines struct{}
 
 func (discardedLines) Add(line []byte) error { return json.Unmarshal(line, &struct{}{}) }
 
-func (discardedLines) Whole() error { return nil }
+func (discardedLines) CheckComplete() error { return nil }
 
 // answerLines returns the answers of all stores.
 func (f fleet) answerLines(questions []report.Request) (lines []any) {

@@ -123,7 +123,7 @@ func (s *survivor) claims(t *testing.T, p *plan.Plan) (partial bool) {
 	switch {
 	case c.PartialCount > len(truth):
 		fail(fmt.Sprintf("only %d transactions are partial", len(truth)))
-	case len(truth) > 0 && c.State == report.TxnsWhole:
+	case len(truth) > 0 && c.State == report.TxnsConsistent:
 		fail("partial, and called whole")
 	case len(truth) > 0 && s.steady() && c.Holds():
 		fail("partial, and nothing speaks against it")
@@ -215,7 +215,7 @@ func (s *survivor) judge(t *testing.T, all *tally) {
 }
 
 // judgeOffer checks the T that a plan only offers. It must be too early to take on a suspicion, and
-// must leave whole transactions.
+// must leave consistent transactions.
 func (s *survivor) judgeOffer(t *testing.T, offered mvcc.TS) {
 	var end mvcc.TS
 	for _, a := range s.report(0).Activity {

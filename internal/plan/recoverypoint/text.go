@@ -9,14 +9,14 @@ import (
 )
 
 // This file puts a report.Consistency into words for the operator. That is the planner's answer to
-// the question whether all transactions are whole after the repair. There are four answers:
+// the question whether all transactions are consistent after the repair. There are four answers:
 //
-//	proven whole   no doubt is left
-//	whole, if ...  the only doubt is whether tables without recent writes (Idle) have missed some
-//	not provable   there is an obstacle to a proof
-//	TORN           a transaction is known to lack keys
+//	proven consistent   no doubt is left
+//	consistent, if ...  the only doubt is whether tables without recent writes (Idle) lack some
+//	not provable        there is an obstacle to a proof
+//	INCONSISTENT        a transaction is known to lack keys
 
-// Verdict says whether transactions are whole, in sentences without a full stop. The first one
+// Verdict says whether transactions are consistent, in sentences without a full stop. The first one
 // begins with the state. It returns nil if c is nil.
 func Verdict(c *report.Consistency) []string {
 	if c == nil {
@@ -35,7 +35,7 @@ func describeState(c *report.Consistency) []string {
 	const ifIdle = "consistent, if these were idle when the outage began: "
 	obstacles := describeObstacles(c)
 	switch {
-	case c.State == report.TxnsWhole: // the planner sets this state only without obstacles
+	case c.State == report.TxnsConsistent: // the planner sets this state only without obstacles
 		return append([]string{"proven consistent"}, obstacles...)
 	case c.Verified() && c.Idle.Regions == 0:
 		return []string{"proven consistent, except in " + loss.HousekeepingName}
@@ -50,8 +50,8 @@ func describeState(c *report.Consistency) []string {
 	}
 }
 
-// describeObstacles returns a sentence for each obstacle to a proof that transactions are whole.
-// There is at least one, unless c.Verified is true.
+// describeObstacles returns a sentence for each obstacle to a proof that transactions are
+// consistent. There is at least one, unless c.Verified is true.
 func describeObstacles(c *report.Consistency) (out []string) {
 	sayIf := func(applies bool, format string, args ...any) {
 		if applies {

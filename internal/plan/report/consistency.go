@@ -8,22 +8,22 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// Wholeness says whether the transactions are whole after a repair.
-type Wholeness string
+// ConsistencyState says whether the transactions are consistent after a repair.
+type ConsistencyState string
 
 const (
-	// TxnsWhole: the result is proven to have all keys of each transaction, or none.
-	TxnsWhole Wholeness = "whole"
+	// TxnsConsistent: the result is proven to have all keys of each transaction, or none.
+	TxnsConsistent ConsistencyState = "whole"
 	// TxnsPartial: a transaction is proven to have committed at one key, and to be missing at
 	// another.
-	TxnsPartial Wholeness = "torn"
+	TxnsPartial ConsistencyState = "torn"
 	// TxnsNotProvable: no partial transaction was found, and the files cannot show that there is
 	// none.
-	TxnsNotProvable Wholeness = "not-provable"
+	TxnsNotProvable ConsistencyState = "not-provable"
 )
 
-// Consistency says whether the transactions are whole after a plan, and what it would cost to make
-// them whole. docs/internals/consistency.md explains what is provable.
+// Consistency says whether the transactions are consistent after a plan, and what it would cost to
+// make them consistent. docs/internals/consistency.md explains what is provable.
 //
 // A kept replica may lack the last writes of its region. Suppose that the replica of region A ends
 // at 12:00:00, and that of B at 12:00:05. A transaction that wrote to both at 12:00:03 is partial,
@@ -39,7 +39,7 @@ const (
 // Each string named ...Time is the timestamp beside it, written for people.
 type Consistency struct {
 	// State is the summary. The methods Holds and Verified give finer grades.
-	State Wholeness `json:"state"`
+	State ConsistencyState `json:"state"`
 
 	// The partial transactions.
 
@@ -184,10 +184,11 @@ func (c *Consistency) InDoubt() []int64 {
 // Without any commit it returns 1, because 0 means "no time".
 func (c *Consistency) At() mvcc.TS { return cmp.Or(c.TS, c.Newest, 1) }
 
-// Verified tells whether transactions are proven whole, provided that the Idle tables have missed
-// no writes. It ignores Housekeeping. It is one of four grades. Each tolerates one doubt more:
+// Verified tells whether transactions are proven consistent, provided that the Idle tables have
+// missed no writes. It ignores Housekeeping. It is one of four grades. Each tolerates one doubt
+// more:
 //
-//	State == TxnsWhole  no doubt
+//	State == TxnsConsistent  no doubt
 //	Verified            Idle
 //	Holds               Idle, Unproven or Sampled
 //	HoldsWithoutGC      Idle, Unproven or Sampled, Collected

@@ -117,8 +117,8 @@ func (in *Input) addTable(t TableName) {
 	}
 }
 
-// Whole returns an error if the last report is incomplete: its end line is missing.
-func (in *Input) Whole() error {
+// CheckComplete returns an error if the last report is incomplete: its end line is missing.
+func (in *Input) CheckComplete() error {
 	if in.current != nil {
 		return fmt.Errorf("the report of store %d is incomplete: its end is missing; run "+
 			"collect on that store again", in.current.StoreID)
@@ -129,7 +129,7 @@ func (in *Input) Whole() error {
 // Close packs and sorts the reports, and drops the tombstones that no decision needs. Call it after
 // the last report.
 func (in *Input) Close() error {
-	if err := in.Whole(); err != nil {
+	if err := in.CheckComplete(); err != nil {
 		return err
 	}
 	if in.packing != nil {

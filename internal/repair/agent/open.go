@@ -299,7 +299,7 @@ func tellGaps(c *cluster.Local, h *salvage.Plan) {
 		}
 		return why, keys
 	}
-	c.WholeFrom = func(r scan.Region) (t mvcc.TS) {
+	c.IntactFrom = func(r scan.Region) (t mvcc.TS) {
 		_, gaps := h.Gaps(r)
 		for _, g := range gaps {
 			if g.ReplacedAt == 0 {

@@ -61,8 +61,8 @@ func (c *collector) addEarlierRepairs(repairs []*journal.Tx) error {
 }
 
 // doubt returns why transactions may be partial or missing after the plan. It returns nil if they
-// are verified to be whole, and lost stores cannot have had others. A plan without a Consistency
-// counts as verified only if it is a rewind.
+// are verified to be consistent, and lost stores cannot have had others. A plan without a
+// Consistency counts as verified only if it is a rewind.
 func (p *earlierPlan) doubt() *report.Consistency {
 	mayMissCommits := p.Consistency != nil && p.Consistency.Outage != nil &&
 		p.Consistency.Outage.WorkedUntil != 0

@@ -59,8 +59,8 @@ func ReadFiles(fs fsys.FS, paths []string, in *report.Input) error {
 // Lines takes the lines of reports, as report.Input does.
 type Lines interface {
 	Add(line []byte) error
-	// Whole returns an error if the lines so far end in the middle of a report.
-	Whole() error
+	// CheckComplete returns an error if the lines so far end in the middle of a report.
+	CheckComplete() error
 }
 
 // ReadFile adds a report file, compressed or not, to lines. The caller closes lines after the last
@@ -100,7 +100,7 @@ func ReadFile(fs fsys.FS, path string, lines Lines) error {
 	if err := sc.Err(); err != nil {
 		return explain(err)
 	}
-	if err := lines.Whole(); err != nil {
+	if err := lines.CheckComplete(); err != nil {
 		return explain(err)
 	}
 	return nil

@@ -23,7 +23,7 @@ import (
 // continue from its older state. TiKV applies the entries again, or the healing does if they are
 // compacted.
 //
-// The other way is to keep all readable records, also after the damage (LogsWhole). Writes in the
+// The other way is to keep all readable records, also after the damage (LogsIntact). Writes in the
 // middle are then missing, so any replica may have gaps.
 func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) (*scan.Store,
 	error) {
@@ -48,7 +48,7 @@ func OpenDamaged(so scan.Options, open func(scan.Options) (*scan.Store, error)) 
 	if err := s.Close(); err != nil {
 		return nil, err
 	}
-	so.Logs = rocks.LogsWhole
+	so.Logs = rocks.LogsIntact
 	return open(so)
 }
 

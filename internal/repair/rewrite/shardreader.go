@@ -95,7 +95,7 @@ func (r *shardReader) open(lower, upper []byte) (err error) {
 }
 
 // skipsSSTs tells whether r.records leaves out settled SSTs.
-func (r *shardReader) skipsSSTs() bool { return !r.records.Whole() }
+func (r *shardReader) skipsSSTs() bool { return !r.records.ReadsAll() }
 
 // handleSomeRows takes the fast path for as many rows as possible, and then the slow path for one
 // row. Each row raises r.rows, at most to limit.

@@ -106,7 +106,7 @@ func TestLostBatchOfRawGC(t *testing.T) {
 				t.Fatal(err)
 			}
 
-			s, err := scan.Open(fs, "/data", scan.Options{SkipDamage: true, Logs: rocks.LogsWhole})
+			s, err := scan.Open(fs, "/data", scan.Options{SkipDamage: true, Logs: rocks.LogsIntact})
 			if err != nil {
 				t.Fatal(err)
 			}

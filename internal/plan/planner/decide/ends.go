@@ -31,7 +31,7 @@ type logEnds struct {
 	Skewed bool
 	// logDamaged has the stores whose raft logs may lack entries that they have acknowledged.
 	logDamaged map[uint64]bool
-	// earlierRepairLeftDoubts: an earlier repair could not prove that transactions are whole.
+	// earlierRepairLeftDoubts: an earlier repair could not prove that transactions are consistent.
 	earlierRepairLeftDoubts bool
 	// Site is the report of PD if all stores of one site of DR Auto-Sync are left; otherwise nil.
 	Site *report.PDReport
@@ -66,7 +66,7 @@ func findEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 // newLogEnds sets the fields that are about entire stores. The argument keys may be nil.
 func newLogEnds(replicas *replicaSet, keys *keyMap) *logEnds {
 	le := &logEnds{Input: replicas.Input, replicas: replicas, keys: keys,
-		logDamaged: map[uint64]bool{}, Site: replicas.WholeSite()}
+		logDamaged: map[uint64]bool{}, Site: replicas.EntireSite()}
 	for _, s := range le.Reports.Stores {
 		// Earlier is the verdict of the previous repair, if any. It holds if that repair has
 		// checked transactions, and found no partial one, no lag and no missing row. Doubts about

@@ -39,7 +39,7 @@ func judgeForMend(replicas *replicaSet, keys *keyMap, n *Diagnostics) *clusterHe
 }
 
 // isVouched tells whether mend sees no other store, and the operator says that these are intact.
-func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersWhole }
+func isVouched(m *plan.Mend) bool { return m.Alone && m.Others == plan.OthersIntact }
 
 // areOtherVotersStopped tells whether all other voters of the region of p are given and stopped.
 // Only then does mend "see" the state in which they will start.

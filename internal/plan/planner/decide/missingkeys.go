@@ -29,7 +29,7 @@ type MissingKey struct {
 	StartTS, CommitTS mvcc.TS
 	Key               []byte // raw user key
 	// Assigned is the range around the key, with the replica that the plan keeps for it. If there
-	// is no such replica, no rewind makes the transaction whole.
+	// is no such replica, no rewind makes the transaction consistent.
 	Assigned *AssignedRange
 	// PredatesCopies: the cluster had lost the key before its stores were copied.
 	PredatesCopies bool

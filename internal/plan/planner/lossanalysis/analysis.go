@@ -1,6 +1,6 @@
 // Package lossanalysis works out what the operator must know about the cluster after a repair:
-// whether transactions are whole, which keys have lost writes, and whether TiDB's jobs and ids are
-// in order.
+// whether transactions are consistent, which keys have lost writes, and whether TiDB's jobs and ids
+// are in order.
 //
 // It runs when package decide has decided all changes of regions, and cannot alter them. It only
 // adds problems, losses, questions, and the counters that a rewind keeps. It reads no store: a
@@ -60,7 +60,7 @@ func (la *Analysis) CheckTiDB() {
 		la.late = la.checkLateRows()
 	}
 	// Look for ids in the data that are above TiDB's id counters. Such an id also shows that the
-	// replica with the counter lags, which matters for the verdict on whole transactions.
+	// replica with the counter lags, which matters for the verdict on consistent transactions.
 	la.counters, la.counterLags = la.checkCounters(la.late)
 	if la.Rewinds() {
 		keepCounters(la)
@@ -77,7 +77,7 @@ func (la *Analysis) JudgeTransactions() *report.Consistency {
 	// If a DDL job, an import or a restore is open at T, the verdict may suggest an earlier T.
 	la.verdict.Step = la.checkJobs(la.late, la.verdict.TS)
 	la.noteRecoveryPoint(la.verdict)
-	if la.verdict.State == report.TxnsWhole && la.verdict.Proven >= la.Opt.ToTS {
+	if la.verdict.State == report.TxnsConsistent && la.verdict.Proven >= la.Opt.ToTS {
 		// The stores prove what PD's min-resolved-ts leaves open.
 		la.notes.Problems = slices.DeleteFunc(la.notes.Problems, func(p problem.Problem) bool {
 			_, is := p.(*problem.AboveMinResolved)

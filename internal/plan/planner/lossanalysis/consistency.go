@@ -14,7 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file makes the verdict on transactions (report.Consistency): are they whole after the
+// This file makes the verdict on transactions (report.Consistency): are they consistent after the
 // repair, and if not, which T would help? For example, the kept replica of one region ends at
 // 10:00, and that of another at 10:05. A transaction of 10:03 with keys in both is partial. A
 // rewind to before 10:00 deletes it.
@@ -57,7 +57,7 @@ func (la *Analysis) judgeConsistency(counterLags decide.Lags) (*report.Consisten
 		la.inheritedCurableTS()))
 
 	// Sum up, and write the timestamps for people.
-	verdict.State = wholenessOf(verdict)
+	verdict.State = consistencyStateOf(verdict)
 	verdict.Time, verdict.ProvenTime = verdict.TS.RFC3339(), verdict.Proven.RFC3339()
 	verdict.PartialSinceTime = verdict.PartialSince.RFC3339()
 	return verdict, doubts
@@ -208,13 +208,13 @@ func (la *Analysis) reportCurableTxns(verdict *report.Consistency, curableTS mvc
 	}
 }
 
-func wholenessOf(verdict *report.Consistency) report.Wholeness {
+func consistencyStateOf(verdict *report.Consistency) report.ConsistencyState {
 	switch {
 	case verdict.PartialCount > 0:
 		return report.TxnsPartial
 	case verdict.Verified() && verdict.Idle.Regions+verdict.Housekeeping.Regions == 0:
 		// No doubt is left, not even about tables without recent writes (Idle).
-		return report.TxnsWhole
+		return report.TxnsConsistent
 	}
 	return report.TxnsNotProvable
 }

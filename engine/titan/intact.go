@@ -7,13 +7,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
-// Whole tells whether dir has an intact copy of the blob file that the MANIFEST describes as want.
-// It reads all records, and compares the size, the number of records and the key range. An
+// IsIntact tells whether dir has an intact copy of the blob file that the MANIFEST describes as
+// want. It reads all records, and compares the size, the number of records and the key range. An
 // unreadable file gives false, and no error.
 //
 // A different file could match in all three. Even then no reader gets the value of another key,
 // because Store.Get compares the key of each record.
-func (m *Manifest) Whole(fs fsys.FS, dir string, want File) (bool, error) {
+func (m *Manifest) IsIntact(fs fsys.FS, dir string, want File) (bool, error) {
 	// describe computes a MANIFEST entry from the content of the file. It changes the file list of
 	// its Store while it does so. So it gets a temporary Store, and m stays unchanged.
 	s := &Store{fs: fs, dir: dir, manifest: &Manifest{Path: m.Path, Files: map[uint64]File{}},
