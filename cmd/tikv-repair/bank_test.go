@@ -128,8 +128,8 @@ func TestBankIsInconsistentWithoutT(t *testing.T) {
 		c := s.recover(0, "--pd /pd --dry-run --html /page.html").Consistency
 		if c.State != report.TxnsPartial || c.PartialCount == 0 ||
 			c.PartialCount > len(s.facts.Partial)+8 ||
-			uint64(c.PartialSince) <= s.facts.WholeUntil || c.Price == nil ||
-			c.Price.Commits == 0 ||
+			uint64(c.PartialSince) <= s.facts.WholeUntil || c.DeletedCommits == nil ||
+			c.DeletedCommits.Commits == 0 ||
 			slices.ContainsFunc(c.PartialIn.IDs, func(id int64) bool {
 				return slices.Contains(s.facts.Idle, id)
 			}) {
@@ -144,7 +144,7 @@ func TestBankIsInconsistentWithoutT(t *testing.T) {
 		_, last, _ := strings.Cut(out, "\nPlan: ") // the result follows the preview
 		if strings.Contains(out, "and verified") ||
 			!strings.Contains(last, "INCONSISTENT: since") ||
-			!strings.Contains(last, fmt.Sprint(c.Price.Commits)) {
+			!strings.Contains(last, fmt.Sprint(c.DeletedCommits.Commits)) {
 			s.Errorf("the last lines:\n%s", last)
 		}
 		if b := s.books(s.facts.End); b.Balance() {
@@ -178,7 +178,7 @@ func TestBankBalancesAtTheConsistentT(t *testing.T) {
 		p := s.recover(0, "--to-ts consistent --pd /pd")
 		// The site of DR Auto-Sync was restarted after T, so its MANIFEST proves nothing about GC.
 		if c := p.Consistency; !c.HoldsWithoutGC() || c.Collected != (s.facts.Failed[0] == 4) ||
-			c.TS != p.ToTS || c.Price.Commits == 0 ||
+			c.TS != p.ToTS || c.DeletedCommits.Commits == 0 ||
 			c.State != report.TxnsConsistent && !c.Collected &&
 				!slices.Contains(c.Idle.IDs, s.facts.Idle[0]) {
 			s.Errorf("%+v", c)
@@ -227,7 +227,8 @@ func TestBankOnAFleet(t *testing.T) {
 	eachBank(t, func(s *site) {
 		here := s.recover(0, "--pd /pd --dry-run").Consistency
 		p, first := s.fleetPlan("")
-		if got, want := fmt.Sprint(*p.Consistency.Price), fmt.Sprint(*here.Price); got != want ||
+		if got, want := fmt.Sprint(*p.Consistency.DeletedCommits),
+			fmt.Sprint(*here.DeletedCommits); got != want ||
 			p.Consistency.PartialCount != here.PartialCount ||
 			!strings.Contains(first, "INCONSISTENT") {
 			s.Errorf("on a fleet %+v, on one machine %+v; the first plan:\n%s", p.Consistency, here,
@@ -254,7 +255,7 @@ func TestSafeTimeIsVerified(t *testing.T) {
 	s := newSite(t, "bank-lost3-both-lag-6")
 	c := s.recover(0, "--to-ts consistent --pd /pd").Consistency
 	if c.Verified() || !slices.Equal(c.Unproven.IDs, []int64{120}) ||
-		c.SafePrice.Commits <= c.Price.Commits {
+		c.SafeDeleted.Commits <= c.DeletedCommits.Commits {
 		t.Fatalf("%+v", c)
 	}
 	if again := s.recover(0, "--pd /pd --dry-run").Consistency; again.Verified() {

@@ -9,8 +9,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
-// check opens a sound store once. Each of its choices still has the price of its own command, so no
-// dry run has left a trace for the next one.
+// check opens a sound store once. Each of its choices still has the data loss of its own command,
+// so no dry run has left a trace for the next one.
 func TestCheckIsTheFirstHalfOfRecover(t *testing.T) {
 	t.Parallel()
 	for fixture, stores := range map[string]string{"v857-restored3": threeStores,
@@ -53,7 +53,7 @@ func TestCheckIsTheFirstHalfOfRecover(t *testing.T) {
 			run(strings.TrimPrefix(c.Command, "tikv-repair ")+" --dry-run", &own)
 			delete(c.Price, "to_ts")
 			if !reflect.DeepEqual(c.Price, own.Plan.Price) {
-				t.Errorf("%s: the price is %v, and check says %v", c.Command, own.Plan.Price,
+				t.Errorf("%s: the data loss is %v, and check says %v", c.Command, own.Plan.Price,
 					c.Price)
 			}
 		}

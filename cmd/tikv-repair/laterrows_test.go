@@ -254,7 +254,7 @@ func TestDiscardKeepsTheOnlyCopyOfRows(t *testing.T) {
 
 func TestUndoMakesTheFilesVoid(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
-	first := s.runPriced(reset).DeletedRows.File
+	first := s.runRewind(reset).DeletedRows.File
 	s.run(0, "deleted-rows -o /later.jsonl", s.dirs...)
 	const abandoned = "/lost.jsonl.0123456789abcdef.tikv-repair.tmp"
 	must(s.mem.Create(abandoned, vfs.WriteCategoryUnspecified)).Close()
@@ -275,7 +275,7 @@ func TestUndoMakesTheFilesVoid(t *testing.T) {
 
 func TestUndoOfACopyLeavesTheFileValid(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
-	file := s.runPriced(reset).DeletedRows.File
+	file := s.runRewind(reset).DeletedRows.File
 	before := s.file(file)
 	copied := fixtures.Clone(t, s.mem)
 	if err := copied.Rename(s.dirs[0], "/copy"); err != nil {
@@ -372,7 +372,7 @@ func TestLaterFileUnderTiup(t *testing.T) {
 // apply writes no file. The steps of resume name the command, and its file is that of recover.
 func TestLaterFileAfterApply(t *testing.T) {
 	direct, s := newSite(t, "tidb-torn-in-job"), newSite(t, "tidb-torn-in-job")
-	want := direct.file(direct.runPriced(partialShop).DeletedRows.File)
+	want := direct.file(direct.runRewind(partialShop).DeletedRows.File)
 	s.run(0, partialShop+" --dry-run -o /plan.json", s.dirs...)
 	applied, _ := s.run(0, "apply --yes --plan /plan.json", s.dirs...)
 	steps, _ := s.run(0, "inspect --pd-steps /pd", s.dirs...)

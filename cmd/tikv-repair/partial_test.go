@@ -108,7 +108,7 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 			}
 			t.Parallel()
 			s := newSite(t, name)
-			p := s.runPriced(strings.TrimSuffix(s.recommended("/pd"),
+			p := s.runRewind(strings.TrimSuffix(s.recommended("/pd"),
 				strings.Join(s.dirs, " "))).Plan
 			ledger := must(bank.ReadLedger(string(s.file("/ledger.tsv"))))
 			v := s.books(s.facts.End).Judge(ledger, bank.Disks{}, bank.Claims{T: p.ToTS})
@@ -134,7 +134,7 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 			}
 			worked := p.Consistency.Outage.WorkedUntil
 			t.Logf("%d commits are lost, with %d rows in no file", len(v.Lost), unsaved)
-			if len(v.Faults) > 0 || p.ToTS != 0 && worked < p.Price.Newest {
+			if len(v.Faults) > 0 || p.ToTS != 0 && worked < p.DeletedCommits.Newest {
 				t.Errorf("%.300v", v.Faults)
 			}
 		})

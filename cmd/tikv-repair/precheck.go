@@ -94,7 +94,7 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, o *planOptions, planner pl
 				dirs)})
 	}
 	d := new(term.Doc)
-	if cmd.Flag("to-ts").Changed && (!isRefused || outlook.Price != nil) {
+	if cmd.Flag("to-ts").Changed && (!isRefused || outlook.DeletedCommits != nil) {
 		d = describeOutlook(run, outlook)
 	}
 	if isRefused && outlook.Loss != nil {
@@ -220,7 +220,7 @@ func describeOutlook(run repair.Running, o repair.Outlook) *term.Doc {
 		}
 	}
 	deletes := "unknown so far. The preview counts the commits after the stop"
-	if p := o.Price; p != nil {
+	if p := o.DeletedCommits; p != nil {
 		deletes = humanize.Plural(p.Commits, "commit", "commits")
 		if p.Estimated {
 			deletes = "about " + deletes

@@ -55,14 +55,14 @@ func (s *site) readReceipt(path string) (all []savedVersion) {
 	return all
 }
 
-// priced is the part of a repair's --json that is about its price.
-type priced struct {
+// withDataLoss is the part of a repair's --json that is about its data loss.
+type withDataLoss struct {
 	Plan        *plan.Plan
 	Loss        *repair.RewindEffect
 	DeletedRows deletedrows.Receipt `json:"deleted_rows"`
 }
 
-func (s *site) runPriced(line string) (p priced) {
+func (s *site) runRewind(line string) (p withDataLoss) {
 	s.Helper()
 	out, _ := s.run(0, line+" --yes --json", s.dirs...)
 	if err := json.Unmarshal([]byte(out), &p); err != nil {
@@ -85,8 +85,8 @@ func (s *site) dumpRows() map[string]string {
 	return rows
 }
 
-// The rows after a rewind, and its receipt, give the rows of a repair without the rewind. The price
-// has the numbers of that receipt.
+// The rows after a rewind, and its receipt, give the rows of a repair without the rewind. The data
+// loss has the numbers of that file.
 func TestReceiptMakesUpForTheRewind(t *testing.T) {
 	const consistent = "consistent"
 	rewinds := map[string]string{"wide-lost2-sudden-1": consistent,
@@ -103,9 +103,9 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 			}
 			t.Parallel()
 			plain, s := newSite(t, name), newSite(t, name)
-			partial := plain.runPriced("recover" + s.failed()).Plan.Consistency.Partial
+			partial := plain.runRewind("recover" + s.failed()).Plan.Consistency.Partial
 			want := plain.dumpRows()
-			res := s.runPriced("recover --safe-point 1 --force=job-at-t,most-rows-lost --to-ts=" +
+			res := s.runRewind("recover --safe-point 1 --force=job-at-t,most-rows-lost --to-ts=" +
 				to + s.failed())
 			rows, said := s.dumpRows(), res.Loss.Logical
 			if left, now := said.RowsAtT-said.IndexAtT, said.RowsNow-said.IndexNow; int(left) !=
@@ -128,7 +128,7 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 				t.Errorf("%d rows with the receipt differ from the %d without a rewind", len(rows),
 					len(want))
 			}
-			comparePrice(t, res, saved)
+			compareDataLoss(t, res, saved)
 		})
 	}
 }
@@ -151,8 +151,8 @@ func compareLine(t *testing.T, v savedVersion, rows map[string]string,
 	}
 }
 
-// comparePrice demands that a price is exact, and counts the versions of its receipt.
-func comparePrice(t *testing.T, res priced, saved []savedVersion) {
+// compareDataLoss demands that a data loss is exact, and counts the versions of its receipt.
+func compareDataLoss(t *testing.T, res withDataLoss, saved []savedVersion) {
 	lines, keys, txns := map[int64]int64{}, map[string]bool{}, map[mvcc.TS]bool{}
 	for _, v := range saved {
 		lines[v.KeyDecoded.TableID]++
@@ -162,19 +162,19 @@ func comparePrice(t *testing.T, res priced, saved []savedVersion) {
 		lines[table.ID] -= table.RowVersions()
 	}
 	maps.DeleteFunc(lines, func(_, n int64) bool { return n == 0 })
-	p := res.Plan.Price
+	p := res.Plan.DeletedCommits
 	onlyInIndexes := p.Commits - int64(len(txns))
 	if len(lines) > 0 || p.Estimated || p.RowsEstimated || int(p.Rows) != len(keys) ||
 		onlyInIndexes < 0 || onlyInIndexes > res.Loss.Logical.Versions-int64(len(saved)) {
-		t.Errorf("the price is %+v; the receipt has %d rows, %d commits, and more lines in %v", p,
-			len(keys), len(txns), lines)
+		t.Errorf("the data loss is %+v; the receipt has %d rows, %d commits, and more lines in %v",
+			p, len(keys), len(txns), lines)
 	}
 }
 
 // partialShop is the advised repair of tidb-torn-in-job.
 const partialShop = "recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd"
 
-func TestScreensAgreeOnThePrice(t *testing.T) {
+func TestScreensAgreeOnTheDataLoss(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	checked, _ := s.run(0, "check /pd", s.dirs...)
 	verbose, _ := s.run(0, partialShop+" --dry-run --verbose", s.dirs...)
@@ -184,12 +184,13 @@ func TestScreensAgreeOnThePrice(t *testing.T) {
 	for name, screen := range map[string]string{"check": checked, "preview": preview,
 		"page": string(s.file("/page.html"))} {
 		if !strings.Contains(screen, cost) || name != "check" && !strings.Contains(screen, file) {
-			t.Errorf("%s lacks the price or the file:\n%.3000s", name, screen)
+			t.Errorf("%s lacks the data loss or the file:\n%.3000s", name, screen)
 		}
 	}
 	if strings.Contains(result, cost) || !strings.Contains(result, file) ||
 		strings.Contains(out, "tikv-repair recover") {
-		t.Errorf("the price is repeated, the file is not, or another command is offered:\n%s", out)
+		t.Errorf("the data loss is repeated, the file is not, or another command is offered:\n%s",
+			out)
 	}
 	_, table, _ := strings.Cut(strings.Join(strings.Fields(verbose), " "), "ROWS CHANGED")
 	if !strings.Contains(table, "shop.transfers 16 16") || !strings.Contains(table, "shop.notes") ||
@@ -210,7 +211,7 @@ func (s *site) listReceipts() []string {
 
 func TestReceiptReplacesNoFile(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
-	first := s.runPriced(reset + " --dry-run").DeletedRows
+	first := s.runRewind(reset + " --dry-run").DeletedRows
 	if first.Saved || len(s.listReceipts()) > 0 {
 		t.Fatalf("a dry run has saved %+v", first)
 	}
@@ -228,9 +229,9 @@ func TestReceiptReplacesNoFile(t *testing.T) {
 	}
 	fixtures.SameTree(t, "after the refusals", fixtures.Tree(t, s.mem, "/", ""), before)
 
-	second := s.runPriced(reset).DeletedRows
+	second := s.runRewind(reset).DeletedRows
 	s.run(0, "undo --yes", s.dirs...)
-	again := s.runPriced(reset + " --deleted-rows " + second.File).DeletedRows
+	again := s.runRewind(reset + " --deleted-rows " + second.File).DeletedRows
 	s.run(0, "discard --yes", s.dirs...)
 	if !second.Saved || again != second || string(s.file(first.File)) != "mine" ||
 		len(s.readReceipt(second.File)) == 0 || len(s.listReceipts()) != 3 {
@@ -271,12 +272,12 @@ func TestReceiptSurvivesAPowerCut(t *testing.T) {
 		}
 		return nil
 	}
-	want := s.runPriced(reset).DeletedRows
+	want := s.runRewind(reset).DeletedRows
 	content := s.file(want.File)
 	s.inject = nil
 	for i, mem := range cuts {
 		s.mem = mem
-		if got := s.runPriced(reset).DeletedRows; got != want ||
+		if got := s.runRewind(reset).DeletedRows; got != want ||
 			!bytes.Equal(s.file(want.File), content) || len(s.listReceipts()) != 1 {
 			t.Fatalf("cut %d of %d: %+v in %v", i, len(cuts), got, s.listReceipts())
 		}
@@ -285,7 +286,7 @@ func TestReceiptSurvivesAPowerCut(t *testing.T) {
 
 func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
-	first := s.runPriced(reset).DeletedRows
+	first := s.runRewind(reset).DeletedRows
 	_, said := s.run(16, reset+" --yes --deleted-rows /other.jsonl", s.dirs...)
 	if !strings.Contains(said, first.File) {
 		t.Error(said)
@@ -293,7 +294,7 @@ func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
 	if err := s.mem.Remove(first.File); err != nil {
 		t.Fatal(err)
 	}
-	if got := s.runPriced(reset).DeletedRows; got.Saved || got.NotSaved != deletedrows.Missing {
+	if got := s.runRewind(reset).DeletedRows; got.Saved || got.NotSaved != deletedrows.Missing {
 		t.Errorf("%+v", got)
 	}
 }
@@ -369,8 +370,8 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 			t.Errorf("%+v leaves %v:\n%s", c, s.listReceipts(), out)
 		}
 		s.run(0, "undo --yes", s.dirs...)
-		res := s.runPriced(reset + " --deleted-rows /rows.jsonl")
-		comparePrice(t, res, s.readReceipt("/rows.jsonl"))
+		res := s.runRewind(reset + " --deleted-rows /rows.jsonl")
+		compareDataLoss(t, res, s.readReceipt("/rows.jsonl"))
 	}
 }
 
@@ -379,14 +380,14 @@ func TestSmallRewindSavesRowsOfAnySize(t *testing.T) {
 	for rows, size := range map[int]int{deletedrows.MaxListed - 5000: 1, 33: 1 << 20} {
 		s, reset := smallRewind(t, "single-default")
 		s.addNewerRows(rows, size, time.Second)
-		res := s.runPriced(reset + " --force=most-rows-lost")
-		comparePrice(t, res, s.readReceipt(res.DeletedRows.File))
+		res := s.runRewind(reset + " --force=most-rows-lost")
+		compareDataLoss(t, res, s.readReceipt(res.DeletedRows.File))
 	}
 }
 
 func TestLaterCommandsNameTheReceipt(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
-	file := s.runPriced(partialShop).DeletedRows.File
+	file := s.runRewind(partialShop).DeletedRows.File
 	if steps, _ := s.run(0, "inspect --pd-steps /pd", s.dirs...); !strings.Contains(steps, file) {
 		t.Errorf("the steps of resume omit the file:\n%s", steps)
 	}
@@ -399,7 +400,7 @@ func TestLaterCommandsNameTheReceipt(t *testing.T) {
 // The schema alone shows these changes, so a lag in the region of their jobs cannot hide them.
 func TestRevertedSchemaChanges(t *testing.T) {
 	s := newSite(t, "tidb-mistakes")
-	p := s.runPriced("reset --dry-run --pd /pd --to-ts 2026-12-30T12:48:31.647Z").Plan
+	p := s.runRewind("reset --dry-run --pd /pd --to-ts 2026-12-30T12:48:31.647Z").Plan
 	p.JobsTakenBack = nil
 	shown := render.CommandInfo{}.Cluster(&repair.Overview{Plan: p}).Text(
 		term.Format{Verbose: true})
@@ -427,14 +428,15 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 	if err := many.Put(memfs.New(s.mem), s.dirs[0], records...); err != nil {
 		t.Fatal(err)
 	}
-	saved := slices.DeleteFunc(s.readReceipt(s.runPriced(reset).DeletedRows.File),
+	saved := slices.DeleteFunc(s.readReceipt(s.runRewind(reset).DeletedRows.File),
 		func(v savedVersion) bool { return v.Key != "6B" })
 	if len(saved) != 2 || saved[0].Value != "00" || saved[1].Value != "01" {
 		t.Errorf("%+v", saved)
 	}
 }
 
-// In each of these outages, the simulator has found a wrong price, loss or receipt.
+// In each of these outages, the simulator has found a wrong count of deleted commits, loss
+// statement or receipt.
 func TestSeedsOfReceipts(t *testing.T) {
 	for name, seed := range map[string]string{
 		"one damaged raft state prevents the file":  "young:8810234",

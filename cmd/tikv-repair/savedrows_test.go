@@ -77,7 +77,7 @@ func TestDiscardLooksAtTheFile(t *testing.T) {
 	}
 	for _, isLater := range []bool{false, true} {
 		saved, reset := smallRewind(t, "single-default")
-		file := saved.runPriced(reset).DeletedRows.File
+		file := saved.runRewind(reset).DeletedRows.File
 		want := saved.file(file)
 		if isLater {
 			saved.check(saved.mem.Remove(file))
@@ -125,7 +125,7 @@ func TestDiscardOfOneStoreNamesAll(t *testing.T) {
 // The releases up to 0.10.0 have noted only the path of a file.
 func TestFileWithoutChecksum(t *testing.T) {
 	saved, reset := smallRewind(t, "single-default")
-	repair := saved.runPriced(reset)
+	repair := saved.runRewind(reset)
 	content := saved.file(repair.DeletedRows.File)
 	saved.check(saved.mem.Remove(repair.DeletedRows.File))
 	note := path.Join(saved.dirs[0], "tikv-repair", repair.Plan.PlanID, "rows-saved.json")
@@ -145,7 +145,7 @@ func TestFileWithoutChecksum(t *testing.T) {
 // The undo of a copy leaves the file valid, so the original can still be discarded.
 func TestDiscardAfterUndoOfACopy(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
-	file := s.runPriced(reset).DeletedRows.File
+	file := s.runRewind(reset).DeletedRows.File
 	s.check(errorOf(vfs.Clone(s.mem, s.mem, s.dirs[0], "/copy")))
 	if out, _ := s.run(0, "undo --yes", "/copy"); strings.Contains(out, file+" are restored") {
 		t.Error(out)
@@ -190,7 +190,7 @@ func TestFleetSavesAllRows(t *testing.T) {
 	planned := newSite(t, "bank-lost3-both-lag-6")
 	planned.fleetPlan("--to-ts consistent")
 	direct := planned.clone(t)
-	direct.runPriced("recover --pd /pd --to-ts consistent --deleted-rows /all.jsonl" +
+	direct.runRewind("recover --pd /pd --to-ts consistent --deleted-rows /all.jsonl" +
 		direct.failed())
 	for size, caps := range map[string]int{"small": 0, "large": 1} {
 		t.Run(size, func(t *testing.T) {
@@ -281,7 +281,7 @@ func TestIncompleteFileBlocksNoOtherRewind(t *testing.T) {
 	facts := fixtures.Facts(t, "single-default")
 	var ids []string
 	for _, to := range []uint64{facts.T2, facts.T1} {
-		r := s.runPriced(fmt.Sprint("reset --safe-point 1 --force=most-rows-lost --to-ts ", to))
+		r := s.runRewind(fmt.Sprint("reset --safe-point 1 --force=most-rows-lost --to-ts ", to))
 		s.check(s.mem.Remove(r.DeletedRows.File))
 		ids = append(ids, r.Plan.PlanID)
 	}

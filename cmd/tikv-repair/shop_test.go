@@ -38,7 +38,7 @@ func TestShopIsLostDuringAJob(t *testing.T) {
 	}
 	keep, rewind := checked.Choices[0], checked.Choices[1]
 	if keep.StaysWrong.PartialCount != 14 || rewind.StaysWrong.PartialCount != 0 ||
-		rewind.Price.Commits != 21 {
+		rewind.Deletion.Commits != 21 {
 		t.Errorf("%+v", checked)
 	}
 	screen, _ := s.run(0, "check /pd /store0")
@@ -68,8 +68,8 @@ func TestShopTakesMistakesBack(t *testing.T) {
 		"placement of table 132 (only in PD), attributes of shop.notes (only in PD)",
 		"shop.items 500 500", "mysql.user", loss.HousekeepingName,
 		"reverts this DDL: DROP TABLE shop.archive, TRUNCATE TABLE shop.events")
-	if rows, prices := s.sumUp("items"); rows != 500 || prices != 125250 {
-		t.Errorf("%d items cost %d", rows, prices)
+	if rows, losses := s.sumUp("items"); rows != 500 || losses != 125250 {
+		t.Errorf("%d items cost %d", rows, losses)
 	}
 	screen, _ = s.run(0, "inspect --pd-steps /pd", s.dirs...)
 	inOrder(t, screen, `"name":"web"`, `"fill_rate":100000`, "TiDB_DDL_112", `"action":"del"`,

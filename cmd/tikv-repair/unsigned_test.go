@@ -19,7 +19,7 @@ func TestUnsignedRowIDs(t *testing.T) {
 	out, _ := s.run(0, "mvcc --json --key t_229_r_"+id, s.dirs...)
 	contains(t, out, `"handle": `+stored, `"unsigned_handle": "`+id+`"`)
 
-	res := s.runPriced("recover --safe-point 1 --force=job-at-t,most-rows-lost " +
+	res := s.runRewind("recover --safe-point 1 --force=job-at-t,most-rows-lost " +
 		"--to-ts=471501608819884033")
 	var handles []string
 	for _, v := range s.readReceipt(res.DeletedRows.File) {

@@ -77,17 +77,17 @@ func (p *Plan) DeclinesRows() bool { return p.RowsNote != nil && p.RowsNote.Decl
 
 // DeletedRawEntries returns how many entries of RawKV the rewind deletes. No file has them.
 func (p *Plan) DeletedRawEntries() int64 {
-	if p.Price == nil {
+	if p.DeletedCommits == nil {
 		return 0
 	}
-	return p.Price.RawEntries
+	return p.DeletedCommits.RawEntries
 }
 
 // OwesRows tells whether a rewind deletes rows, and leaves their file for later. Whether the rows
 // are saved by now, only a look at the files tells: see undo.LookAtRows.
 func (p *Plan) OwesRows() bool {
-	return p.ToTS != 0 && (p.Price == nil || p.Price.Rows > 0) && p.DeletedRows == "" &&
-		!p.DeclinesRows()
+	return p.ToTS != 0 && (p.DeletedCommits == nil || p.DeletedCommits.Rows > 0) &&
+		p.DeletedRows == "" && !p.DeclinesRows()
 }
 
 // DefaultRowsFile returns the name of the deleted-rows file of a rewind to t.

@@ -74,11 +74,12 @@ type Options struct {
 // first plan, and T is normally found.TS.
 //
 // If a DDL job, an import or a restore is open at that time, T is the earlier time found.Step.To.
-// At then puts this time into a copy of found, and drops the price, which was counted for found.TS.
+// At then puts this time into a copy of found, and drops the deleted commits, which were counted
+// for found.TS.
 func (o Options) At(found *report.Consistency) Options {
 	if s := found.Step; s != nil {
 		found = new(*found)
-		found.TS, found.Price = s.To, nil
+		found.TS, found.DeletedCommits = s.To, nil
 	}
 	o.ToTS, o.Found, o.Outage = found.TS, found, found.Outage
 	return o

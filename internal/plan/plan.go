@@ -57,7 +57,8 @@ type Plan struct {
 	// statement. It is for the readers of the file.
 	Unchecked []Check `json:"unchecked,omitempty"`
 	Summary   Totals  `json:"summary"`
-	// LossSummary sums up Losses, Price, Consistency and the accepted Problems for the operator.
+	// LossSummary sums up Losses, DeletedCommits, Consistency and the accepted Problems for the
+	// operator.
 	LossSummary *loss.Summary `json:"loss_summary,omitempty"`
 	// Recoverable are the ids of dropped tables and partitions that GC has not reached. FLASHBACK
 	// TABLE needs their rows.
@@ -69,8 +70,8 @@ type Plan struct {
 	SameRows *SameRows `json:"same_rows,omitempty"`
 	// Consistency says whether transactions stay consistent.
 	Consistency *report.Consistency `json:"consistency,omitempty"`
-	// Price is what the rewind deletes; nil if the stores have not previewed it.
-	Price *report.Price `json:"price,omitempty"`
+	// DeletedCommits is what the rewind deletes; nil if the stores have not previewed it.
+	DeletedCommits *report.DeletedCommits `json:"price,omitempty"`
 	// DeletedRows is the file of the control host in which the repair saves the deleted rows before
 	// it fences the first store; "": none.
 	DeletedRows string `json:"deleted_rows_file,omitempty"`

@@ -28,11 +28,11 @@ import (
 // This file has the driver's share of package deletedrows. The file is written after the operator's
 // yes and before the first fence, so a run that continues a fenced repair finds it complete.
 
-// priceRewind sets the loss of a new rewind and the price in its plan, and chooses the file for the
-// deleted rows.
-func (d *driver) priceRewind(ctx context.Context) (err error) {
+// countDataLoss sets the loss of a new rewind and the deleted commits in its plan, and chooses the
+// file for the deleted rows.
+func (d *driver) countDataLoss(ctx context.Context) (err error) {
 	count := new(sumPreviews(d.members, (*agent.Preview).Estimate))
-	options := d.priceOptions()
+	options := d.countOptions()
 	if !d.mode.fromFiles {
 		if count, err = d.countAndVote(ctx, *count, &options); err != nil {
 			return err
@@ -40,21 +40,21 @@ func (d *driver) priceRewind(ctx context.Context) (err error) {
 	}
 	d.result.Loss = describeLoss(d.plan, d.reports, d.members, count)
 	p := d.plan
-	p.Price, p.SchemaChanges = d.result.Loss.Price(), count.SchemaChanges
-	if c := p.Consistency; c != nil && c.Price != nil && c.TS == p.ToTS {
+	p.DeletedCommits, p.SchemaChanges = d.result.Loss.DeletedCommits(), count.SchemaChanges
+	if c := p.Consistency; c != nil && c.DeletedCommits != nil && c.TS == p.ToTS {
 		if count.Txns == nil { // only the planner has estimated the commits
-			p.Price.Commits = c.Price.Commits
+			p.DeletedCommits.Commits = c.DeletedCommits.Commits
 		}
-		c.Price, p.Verdict().Price = p.Price, p.Price
+		c.DeletedCommits, p.Verdict().DeletedCommits = p.DeletedCommits, p.DeletedCommits
 	}
 	d.noteFactsForFile(count, options)
-	if p.Price.Rows == 0 {
+	if p.DeletedCommits.Rows == 0 {
 		return nil
 	}
 	return d.chooseRowsFile(ctx, count, options)
 }
 
-func (d *driver) priceOptions() deletedrows.CountOptions {
+func (d *driver) countOptions() deletedrows.CountOptions {
 	wish := d.options.DeletedRows
 	o := deletedrows.CountOptions{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
 	// A silent dry run writes no file, so an estimate is enough for a large rewind.
@@ -271,7 +271,7 @@ func (d *driver) declinesRows() bool {
 // recallReceipt puts the receipt into the result of a run that has not made its plan.
 func (d *driver) recallReceipt() (err error) {
 	switch p := d.plan; {
-	case p.ToTS == 0 || p.Price != nil && p.Price.Rows == 0:
+	case p.ToTS == 0 || p.DeletedCommits != nil && p.DeletedCommits.Rows == 0:
 	case d.declinesRows() && !d.options.DeletedRows.IsDemanded():
 		d.result.DeletedRows = &deletedrows.Receipt{NotSaved: deletedrows.Declined}
 	case d.options.Given != nil:

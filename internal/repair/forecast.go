@@ -49,8 +49,8 @@ const (
 	memoryPerReplica = 1200
 	// The planner and the plan need this for each replica of a region without a quorum.
 	memoryPerRepair = 3200
-	// The price of a rewind ranks all replicas. For those without a quorum, it reuses the memory of
-	// the planner.
+	// Counting the deleted commits ranks all replicas. For those without a quorum, it reuses the
+	// memory of the planner.
 	memoryPerRanked = 650
 )
 

@@ -35,9 +35,9 @@ type RewindEffect struct {
 	Listed   []problem.Record  `json:"problems"`
 }
 
-// Price sums up the loss in the form of a plan. All screens state this value.
-func (l *RewindEffect) Price() *report.Price {
-	p := &report.Price{Newest: l.Newest, Estimated: l.Inexact}
+// DeletedCommits sums up the loss in the form of a plan. All screens state this value.
+func (l *RewindEffect) DeletedCommits() *report.DeletedCommits {
+	p := &report.DeletedCommits{Newest: l.Newest, Estimated: l.Inexact}
 	p.Rows, p.RawEntries, p.RowsEstimated = l.Logical.Rows, l.Logical.RawEntries, l.Inexact
 	if l.Commits != nil {
 		p.Commits, p.Estimated = l.Commits.Count(), l.Inexact || l.Commits.Level > 0

@@ -43,8 +43,8 @@ type Outlook struct {
 	Problems []problem.Record
 	// T is that of the rewind. For --to-ts consistent it is an estimate, or 0.
 	T mvcc.TS
-	// Price estimates the commits after T; nil if the stores have not counted them.
-	Price *report.Price
+	// DeletedCommits estimates the commits after T; nil if the stores have not counted them.
+	DeletedCommits *report.DeletedCommits
 	// DeletesNothing: all stores are known to have no commit after the operator's T.
 	DeletesNothing bool
 	// DryRun sets these two. Loss is that of the lost stores; nil without any. IsIncomplete: it
@@ -148,15 +148,16 @@ func (r Running) foreseeRewind(in *report.Input, out *Outlook) {
 	}
 	if r.Plan.Consistent {
 		if c := p.Consistency; c != nil {
-			out.T, out.Price = c.TS, c.Price
+			out.T, out.DeletedCommits = c.TS, c.DeletedCommits
 		}
 		return
 	}
 	if !r.LosesStores { // otherwise the repair may keep other replicas than this plan
 		out.Problems = append(out.Problems, selectProblems(p.Problems, problemsAtT...)...)
 	}
-	out.Price = r.countCommits(in, p)
-	out.DeletesNothing = out.Price != nil && out.Price.Commits == 0 && out.Price.Newest <= o.ToTS &&
+	out.DeletedCommits = r.countCommits(in, p)
+	out.DeletesNothing = out.DeletedCommits != nil && out.DeletedCommits.Commits == 0 &&
+		out.DeletedCommits.Newest <= o.ToTS &&
 		!slices.ContainsFunc(in.Stores, func(s *report.StoreReport) bool { return s.RawData })
 }
 
@@ -173,11 +174,11 @@ func listUnreported(in *report.Input, known []pdstate.Store) (ids []uint64) {
 
 // countCommits estimates the commits after T, as the planner does for its own times. It returns nil
 // unless all stores answer.
-func (r Running) countCommits(in *report.Input, p *plan.Plan) *report.Price {
-	t, price := r.Plan.ToTS, new(report.Price)
+func (r Running) countCommits(in *report.Input, p *plan.Plan) *report.DeletedCommits {
+	t, deleted := r.Plan.ToTS, new(report.DeletedCommits)
 	var stores []uint64
 	for _, s := range in.Stores {
-		stores, price.Newest = append(stores, s.StoreID), max(price.Newest, s.NewestCommit)
+		stores, deleted.Newest = append(stores, s.StoreID), max(deleted.Newest, s.NewestCommit)
 	}
 	q := report.AskNewer.Pose("before-stop", stores, "how many transactions committed after T",
 		report.TimeQuery{At: t})
@@ -200,6 +201,6 @@ func (r Running) countCommits(in *report.Input, p *plan.Plan) *report.Price {
 			all.Add(v.Txn.StartTS)
 		}
 	}
-	price.Commits, price.Estimated = all.Count(), all.Count() > 0
-	return price
+	deleted.Commits, deleted.Estimated = all.Count(), all.Count() > 0
+	return deleted
 }

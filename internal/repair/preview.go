@@ -37,7 +37,7 @@ func (d *driver) preview(ctx context.Context, runOptions *Options) error {
 	if d.plan.ToTS == 0 {
 		return nil
 	}
-	if err := d.priceRewind(ctx); err != nil {
+	if err := d.countDataLoss(ctx); err != nil {
 		return err
 	}
 	if !d.mode.fromFiles {

@@ -178,7 +178,7 @@ func (p *person) judgeResult() {
 	}
 	v.judgeSummaries()
 	v.judgeReceipts()
-	v.judgePrice()
+	v.judgeDataLoss()
 	v.judgeChoice()
 	v.judgeOffers()
 	w, err := start(fixtures.Disk(p.mem), p.dirs())

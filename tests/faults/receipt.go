@@ -18,15 +18,15 @@ import (
 //
 // The receipt must have each version after T that a given disk holds for certain, and no version
 // that was never committed. Between the two are the versions in damaged files and in entries that
-// no survivor knows to be committed. The printed price must count the receipt.
+// no survivor knows to be committed. The printed data loss must match the receipt.
 
 const (
-	wrongReceipt findingKind = "the receipt is wrong"
-	wrongPrice   findingKind = "the price is wrong"
+	wrongReceipt  findingKind = "the receipt is wrong"
+	wrongDataLoss findingKind = "the data loss is wrong"
 )
 
 var (
-	printedPrice = regexp.MustCompile(
+	printedDataLoss = regexp.MustCompile(
 		`(?m)^  deleted +` +
 			`(about )?([\d,]+) commits? with (about )?([\d,]+) (rows? of your tables|row|index)`)
 	printedReceipt = regexp.MustCompile(`The deleted rows are saved in (\S+)`)
@@ -39,7 +39,7 @@ type receipt struct {
 	ofUsers map[string]bool
 }
 
-// judgeReceipts judges the price and the receipt of each rewind.
+// judgeReceipts judges the data loss and the receipt of each rewind.
 func (v *verdict) judgeReceipts() {
 	if v.at == mvcc.MaxTS {
 		return
@@ -201,20 +201,20 @@ func (v *verdict) judgeReceipt(saved, held rows, t mvcc.TS) {
 	}
 }
 
-// judgePrinted compares the price of the preview and of the result with the receipt. That lacks the
-// transactions which have only index entries left, so the model bounds their number.
+// judgePrinted compares the data loss of the preview and of the result with the receipt. That lacks
+// the transactions which have only index entries left, so the model bounds their number.
 func (v *verdict) judgePrinted(s screen, saved receipt, held rows, t mvcc.TS) {
-	prices := printedPrice.FindAllStringSubmatch(s.stdout, -1)
+	losses := printedDataLoss.FindAllStringSubmatch(s.stdout, -1)
 	least, most := transactionsOf(t, saved.rows, held), transactionsOf(t, saved.rows, held)
 	for row, versions := range v.life.history {
 		if isIndexEntry(row) {
 			maps.Copy(most, transactionsOf(t, rows{row: versions}))
 		}
 	}
-	if len(prices) == 0 && len(least) > 0 {
-		v.find(wrongPrice, "no screen counts the %d deleted commits", len(least))
+	if len(losses) == 0 && len(least) > 0 {
+		v.find(wrongDataLoss, "no screen counts the %d deleted commits", len(least))
 	}
-	for _, p := range prices {
+	for _, p := range losses {
 		commits, keys, wantKeys := parseNumber(p[2]), parseNumber(p[4]), len(saved.rows)
 		if len(saved.ofUsers) > 0 {
 			wantKeys = len(saved.ofUsers)
@@ -224,21 +224,21 @@ func (v *verdict) judgePrinted(s screen, saved receipt, held rows, t mvcc.TS) {
 		isSample := p[1] != "" && v.life.age.caps != 0
 		if keys != wantKeys ||
 			(commits < len(least) || commits > len(most)) && !v.excuses(sampledCommits, isSample) {
-			v.find(wrongPrice, "%q, for %d to %d commits with %d rows", p[0], len(least), len(most),
-				wantKeys)
+			v.find(wrongDataLoss, "%q, for %d to %d commits with %d rows", p[0], len(least),
+				len(most), wantKeys)
 		}
 	}
 }
 
-// judgeEstimate judges the price of a repair by files, in which each store has counted alone.
+// judgeEstimate judges the data loss of a repair by files, in which each store has counted alone.
 func (v *verdict) judgeEstimate(s screen, held rows) {
-	for _, p := range printedPrice.FindAllStringSubmatch(s.stdout, -1) {
+	for _, p := range printedDataLoss.FindAllStringSubmatch(s.stdout, -1) {
 		if p[1] == "" || p[3] == "" {
-			v.find(wrongPrice, "%q is only an estimate", p[0])
+			v.find(wrongDataLoss, "%q is only an estimate", p[0])
 		}
 	}
 	if len(held) > 0 && s.says("Data loss: none") {
-		v.find(wrongPrice, "none, for %d rows", len(held))
+		v.find(wrongDataLoss, "none, for %d rows", len(held))
 	}
 }
 
@@ -258,6 +258,6 @@ func transactionsOf(t mvcc.TS, sets ...rows) map[mvcc.TS]bool {
 }
 
 func parseNumber(text string) int {
-	n, _ := strconv.Atoi(strings.ReplaceAll(text, ",", "")) // printedPrice has matched digits
+	n, _ := strconv.Atoi(strings.ReplaceAll(text, ",", "")) // printedDataLoss has matched digits
 	return n
 }

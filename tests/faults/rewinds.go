@@ -106,8 +106,9 @@ func (v *verdict) mayLackEntries(store int) bool {
 		func(b blow) bool { return b.store == store && !b.changesRow() })
 }
 
-// judgePrice demands that a T which the program has chosen is at most seconds before the first lag.
-func (v *verdict) judgePrice() {
+// judgeDataLoss demands that a T which the program has chosen is at most seconds before the first
+// lag.
+func (v *verdict) judgeDataLoss() {
 	if v.at == mvcc.MaxTS || v.repair.toTS != 0 {
 		return
 	}

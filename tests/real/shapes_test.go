@@ -119,8 +119,8 @@ func TestNewStoreIsIdle(t *testing.T) {
 	c.lose(2, 3)
 	c.consistentIfVerified()
 	last := c.intact[len(c.intact)-1].CommitTS
-	if price := last.Time().Sub(cmp.Or(c.claims.T, last).Time()); price > 10*time.Second {
-		t.Errorf("the idle store has cost %s", price)
+	if deleted := last.Time().Sub(cmp.Or(c.claims.T, last).Time()); deleted > 10*time.Second {
+		t.Errorf("the idle store has cost %s", deleted)
 	}
 }
 
@@ -171,8 +171,8 @@ func TestWideBank(t *testing.T) {
 }
 
 // consistentIfVerified repairs the loss of stores, and allows partial transactions only if the
-// repair has not said "verified". That it takes a table for idle is no excuse. It logs the price of
-// T.
+// repair has not said "verified". That it takes a table for idle is no excuse. It logs the data
+// loss of T.
 func (c *cluster) consistentIfVerified() {
 	c.Helper()
 	c.repair(c.advised())

@@ -85,8 +85,8 @@ func (p *Page) summarizeLoss() *loss.Summary {
 		return p.summary
 	}
 	s := *summarize.Plan(p.plan)
-	if p.plan.Price == nil && p.loss != nil {
-		s.Deleted = summarize.Rewind(p.plan.ToTS, p.loss.Price(), p.loss.Newest)
+	if p.plan.DeletedCommits == nil && p.loss != nil {
+		s.Deleted = summarize.Rewind(p.plan.ToTS, p.loss.DeletedCommits(), p.loss.Newest)
 	}
 	return &s
 }

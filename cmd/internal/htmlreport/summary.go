@@ -186,7 +186,7 @@ func (p *Page) facts(loss *loss.Summary) (out []fact) {
 		} else if made.ToTS != 0 {
 			at = "It is " + c.Time + ". "
 		}
-		add("Consistent time", at+"A rewind to it deletes "+recoverypoint.Price(c))
+		add("Consistent time", at+"A rewind to it deletes "+recoverypoint.DescribeLoss(c))
 	}
 	for _, line := range render.Feeds(made) {
 		add(render.FeedsTitle, sentence(line))

@@ -101,7 +101,8 @@ func timeLines() map[string]timeCase {
 		noon(20*time.Hour), noon(20*time.Hour+ms))...)
 	thousand := ending(&plan.Plan{ToTS: noon(0), Consistent: true,
 		FailedStores: []uint64{1001, 1002, 1003, 1004}, Consistency: &report.Consistency{
-			TS: noon(0), Price: &report.Price{Commits: 12345678, Estimated: true}}},
+			TS: noon(0), DeletedCommits: &report.DeletedCommits{Commits: 12345678,
+				Estimated: true}}},
 		every(1000, -1990*ms, 10*ms)...)
 	const backToT = "; Recovery point T: 12:00:00.000 2026-02-03 UTC; Deleted after T: "
 	return map[string]timeCase{

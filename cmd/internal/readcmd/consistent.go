@@ -36,7 +36,7 @@ func (a *App) readT(ctx context.Context, text string, dirs []string) (r rowReque
 	if c.TS == 0 {
 		a.Say("no replica lags: the consistent time is that of the newest commit")
 	} else {
-		a.Say("the consistent time is %s; it leaves out %s", c.Time, recoverypoint.Price(c))
+		a.Say("the consistent time is %s; it leaves out %s", c.Time, recoverypoint.DescribeLoss(c))
 	}
 	a.Say("transactions: %s", strings.Join(recoverypoint.Verdict(c), "; "))
 	if c.Incomplete.Regions > 0 {

@@ -277,7 +277,7 @@ func (r CommandInfo) Question(sum *repair.Overview) string {
 	}
 	c := logicalCounts(sum.Loss)
 	what := cmp.Or(describeRewound(sum.Plan, sum.Loss), "no commit")
-	if p := sum.Plan.Price; !r.Quiet && p != nil && p.Commits > 0 && p.RawEntries == 0 {
+	if p := sum.Plan.DeletedCommits; !r.Quiet && p != nil && p.Commits > 0 && p.RawEntries == 0 {
 		what = humanize.Count(p.Commits, "commit", "commits")
 		if p.Estimated {
 			what = "about " + what

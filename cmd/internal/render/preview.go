@@ -53,7 +53,7 @@ type screen struct {
 	CommandInfo
 	// listLimit is how many entries a list shows without --verbose. fitToScreen sets it.
 	listLimit int
-	// isRefused: problems keep the command from running, so they matter more than its price.
+	// isRefused: problems keep the command from running, so they matter more than its data loss.
 	isRefused bool
 }
 

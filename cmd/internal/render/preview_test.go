@@ -67,7 +67,7 @@ func disaster() *repair.Overview {
 		}
 		p.Regions = append(p.Regions, r)
 	}
-	p.Problems, p.Price = problem.Describe(ps), lost.Price()
+	p.Problems, p.DeletedCommits = problem.Describe(ps), lost.DeletedCommits()
 	return &repair.Overview{Plan: p, Loss: lost}
 }
 
@@ -99,7 +99,8 @@ func TestNoneOnlyIfConsistent(t *testing.T) {
 	} {
 		for _, losses := range []*plan.Losses{nil, {}} {
 			for _, to := range []mvcc.TS{0, at} {
-				p := &plan.Plan{Consistency: &c, Losses: losses, ToTS: to, Price: &report.Price{}}
+				p := &plan.Plan{Consistency: &c, Losses: losses, ToTS: to,
+					DeletedCommits: &report.DeletedCommits{}}
 				text := CommandInfo{}.Cluster(&repair.Overview{Plan: p,
 					Loss: &repair.RewindEffect{}}).String()
 				has(t, text, want)

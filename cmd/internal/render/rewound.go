@@ -21,12 +21,12 @@ import (
 
 // This file describes the versions newer than T, which a rewind deletes on purpose.
 
-// describeRewound says in one line what the rewind of a plan deletes; "" if nothing. l may be
-// nil. It counts only if the plan has no price.
+// describeRewound says in one line what the rewind of a plan deletes; "" if nothing. l may be nil.
+// It counts only if the plan has no DeletedCommits.
 func describeRewound(p *plan.Plan, l *repair.RewindEffect) string {
 	deleted := summarize.Plan(p).Deleted
-	if p.Price == nil && l != nil {
-		deleted = summarize.Rewind(p.ToTS, l.Price(), l.Newest)
+	if p.DeletedCommits == nil && l != nil {
+		deleted = summarize.Rewind(p.ToTS, l.DeletedCommits(), l.Newest)
 	}
 	if deleted == nil {
 		return ""
@@ -174,8 +174,8 @@ func logicalCounts(l *repair.RewindEffect) *repair.Counts {
 	return &l.Logical
 }
 
-// tablesPriced is how many tables a preview lists without --verbose.
-const tablesPriced = 10
+// rewoundTablesShown is how many tables a preview lists without --verbose.
+const rewoundTablesShown = 10
 
 // addRewoundVersions adds the versions that a rewind deletes, by table and by time. The numbers are
 // without index entries, and so are those of the receipt.
@@ -199,7 +199,7 @@ func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.RewindEffect) {
 	firstSummed := slices.IndexFunc(all,
 		func(t *rewrite.TableTally) bool { return t.Owner.Compare(summed) >= 0 })
 	if !s.showsOnlyRefusal() { // the loss summary has named the first tables
-		table(d.Brief(), sumUpFrom(all, firstSummed, name), tablesPriced)
+		table(d.Brief(), sumUpFrom(all, firstSummed, name), rewoundTablesShown)
 	}
 	table(d.Verbose(), all, verboseLimit)
 	if bars := c.Times.Buckets(32); len(bars) > 1 {

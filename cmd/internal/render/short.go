@@ -243,7 +243,7 @@ func describeRewind(r *loss.Rewind) string {
 	if !r.IsCounted() {
 		return "all commits after " + r.ToTime
 	}
-	return recoverypoint.DescribePrice(&r.Price, r.T, r.Newest)
+	return recoverypoint.DescribeDeleted(&r.DeletedCommits, r.T, r.Newest)
 }
 
 func describePeriod(p *loss.Period) string {

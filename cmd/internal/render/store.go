@@ -47,7 +47,7 @@ func (r CommandInfo) Apply(p *plan.Plan, res *agent.Result) *term.Doc {
 		}
 		s.Title("Apply %s to store %d%s", p.PlanID, res.StoreID, to)
 		section := s.addLoss(p, loss, nil)
-		// The plan has the price of the cluster.
+		// The plan has the deleted commits of the entire cluster.
 		if own := describeRewound(&plan.Plan{ToTS: p.ToTS}, rewound); own != "" && rewound != nil {
 			section.Line("On this store, the rewind deletes %s:", own)
 			s.addRewoundVersions(section, rewound)

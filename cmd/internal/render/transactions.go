@@ -61,7 +61,7 @@ func (r CommandInfo) addTxnVerdict(d *term.Doc, p *plan.Plan, when string) {
 		d = r.placeOfOffers(d)
 		r.offerT(d, c.SilentSince, fmt.Sprintf("If applications were still writing to them, "+
 			"rewind to that time%s. That deletes %s:", when,
-			recoverypoint.DescribePrice(c.SilentPrice, c.SilentSince, c.Newest)))
+			recoverypoint.DescribeDeleted(c.SilentDeleted, c.SilentSince, c.Newest)))
 		r.announceRefusals(d, c)
 	} else if c.Holds() && !c.Verified() {
 		if when == "" {
@@ -102,7 +102,8 @@ func (r CommandInfo) offerConsistent(d *term.Doc, p *plan.Plan, when string) {
 		d.Brief().Line("For %s, repeat with --to-ts consistent%s.", gain, when)
 		d = d.Verbose()
 	}
-	d.Line("For %s, rewind to %s%s. That deletes %s:", gain, c.Time, when, recoverypoint.Price(c))
+	d.Line("For %s, rewind to %s%s. That deletes %s:", gain, c.Time, when,
+		recoverypoint.DescribeLoss(c))
 	d.Command("%s", r.Consistent)
 	r.announceRefusals(d, c)
 }
@@ -131,13 +132,13 @@ func (r CommandInfo) addHistory(d *term.Doc, p *plan.Plan) {
 	}
 }
 
-// leavesChoicesToCheck tells whether the screen has the price of only its own command. A repair by
-// files has no check that could list the others.
+// leavesChoicesToCheck tells whether the screen has the data loss of only its own command. A repair
+// by files has no check that could list the others.
 func (r CommandInfo) leavesChoicesToCheck() bool {
 	return r.Command == agent.CommandRecover || r.Command == agent.CommandReset
 }
 
-// placeOfOffers returns the part of d for the commands and prices of other times.
+// placeOfOffers returns the part of d for the commands for other times, with their data loss.
 func (r CommandInfo) placeOfOffers(d *term.Doc) *term.Doc {
 	if r.leavesChoicesToCheck() {
 		return d.Verbose()
@@ -168,7 +169,7 @@ func (r CommandInfo) offerProof(d *term.Doc, p *plan.Plan, when string) {
 	}
 	d = r.placeOfOffers(d)
 	r.offerT(d, c.SafeTS, fmt.Sprintf("Optionally, %s, rewind to %s%s. That deletes %s:",
-		gain, c.SafeTime, when, recoverypoint.SafePrice(c)))
+		gain, c.SafeTime, when, recoverypoint.DescribeSafeLoss(c)))
 	r.announceRefusals(d, c)
 }
 

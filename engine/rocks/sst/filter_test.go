@@ -121,7 +121,7 @@ func FuzzFilter(f *testing.F) {
 	})
 }
 
-// BenchmarkFilter is the price of a table's filter: hashing while the keys come, and the block at
+// BenchmarkFilter is the cost of a table's filter: hashing while the keys come, and the block at
 // the end.
 func BenchmarkFilter(b *testing.B) {
 	const n = 200_000

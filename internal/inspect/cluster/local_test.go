@@ -26,7 +26,7 @@ func attachStore(t *testing.T, fs fsys.FS, dir string) (*scan.Store, []rpc.Clien
 	return s, []rpc.Client{l}
 }
 
-// A rewind opens the cluster for its price, while the entire plan is in memory.
+// A rewind opens the cluster to count its data loss, while the entire plan is in memory.
 func TestIdleReplicasTakeLittleMemory(t *testing.T) {
 	const replicas, mostBytesEach = 1000, 2000
 	fs := memfs.New(fixtures.Mem(t, "single-levels"))

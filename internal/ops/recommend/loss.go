@@ -50,10 +50,10 @@ func (r *recovery) summarizeLoss() *loss.Summary {
 	}
 	s := *summarize.Plan(p)
 	// If the dry run has ended before it has counted the commits, the choice has an estimate.
-	if price := r.Price; price != nil && p.Price == nil {
-		s.Deleted = summarize.Rewind(price.T, price.Price, price.Newest)
+	if deleted := r.Deletion; deleted != nil && p.DeletedCommits == nil {
+		s.Deleted = summarize.Rewind(deleted.T, deleted.DeletedCommits, deleted.Newest)
 		if m := s.Missing; m != nil && m.OnLostStores {
-			s.Missing = m.WithRewind(price.T)
+			s.Missing = m.WithRewind(deleted.T)
 		}
 	}
 	// Only a dry run that has come to its end shows that nothing is lost.

@@ -99,7 +99,7 @@ type Rewind struct {
 	T      mvcc.TS `json:"to_ts"`
 	ToTime string  `json:"to_time"`
 	// The counts are zero if nobody has counted, and Newest is 0 if it is unknown.
-	report.Price
+	report.DeletedCommits
 	// Tables have the changed rows; nil: unknown.
 	Tables []Table `json:"tables,omitempty"`
 	// OnlyRows: these are the commits of a single rewind, and are known to include no DDL.

@@ -108,7 +108,8 @@ func TestTradeoffIsCounted(t *testing.T) {
 		// The commits are consistent, whether their regions still have a quorum or not.
 		for _, stores := range [][]uint64{{1}, {1, 2, 3}} {
 			in, options := newOutage(stores...)
-			// A typed recovery point before the lag needs no price of the consistent time.
+			// A typed recovery point before the lag needs no count of the commits after the
+			// consistent time.
 			for _, options.ToTS = range []mvcc.TS{0, beforeOutage(time.Hour)} {
 				in.Stores[0].ToTS = options.ToTS
 				o := planOutage(t, in, options, c.newer)

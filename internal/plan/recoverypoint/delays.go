@@ -19,10 +19,10 @@ const (
 	// sameCauseWindow is how far apart two signs of a lag may be, and still have one cause.
 	sameCauseWindow = 5 * time.Second
 	// suspicionReach is how far a suspicion alone can move the end of a store. With commitDelay and
-	// maxUnseenLag, it adds up to SuspicionPrice.
-	suspicionReach = SuspicionPrice - commitDelay - maxUnseenLag
-	// SuspicionPrice is the most that the consistent T deletes without evidence of a lag.
-	SuspicionPrice = 10 * time.Second
+	// maxUnseenLag, it adds up to MaxLossOnSuspicion.
+	suspicionReach = MaxLossOnSuspicion - commitDelay - maxUnseenLag
+	// MaxLossOnSuspicion is the most that the consistent T deletes without evidence of a lag.
+	MaxLossOnSuspicion = 10 * time.Second
 	// Reach is how long a silence can be and still count as a lag, if other evidence supports that.
 	// A longer one may be a workload that has ended.
 	Reach = 10 * time.Minute

@@ -160,10 +160,10 @@ func TestWhereReplicasEnd(t *testing.T) {
 
 // Regions are written at random, region i with 1/i of the rate of the first one. All stores stop at
 // once.
-func TestPriceDoesNotGrowWithTheRegions(t *testing.T) {
+func TestDataLossDoesNotGrowWithTheRegions(t *testing.T) {
 	rng := fixtures.Rand(t)
 	for _, regions := range []int{20, 200, 2000} {
-		var prices []time.Duration
+		var losses []time.Duration
 		for range 21 {
 			var e Evidence
 			for i := range regions {
@@ -176,11 +176,11 @@ func TestPriceDoesNotGrowWithTheRegions(t *testing.T) {
 				e.Ranges = append(e.Ranges,
 					Range{Replica: Replica{Mark: r.Mark(), Pause: r.Pause(), CutOff: r.Busy()}})
 			}
-			prices = append(prices, end.Sub(Find(evidence(e)).TS.Time()))
+			losses = append(losses, end.Sub(Find(evidence(e)).TS.Time()))
 		}
-		slices.Sort(prices)
-		if prices[len(prices)*3/4] > maxUnseenLag+prewriteDelay+100*time.Millisecond {
-			t.Errorf("%d regions: %v", regions, prices)
+		slices.Sort(losses)
+		if losses[len(losses)*3/4] > maxUnseenLag+prewriteDelay+100*time.Millisecond {
+			t.Errorf("%d regions: %v", regions, losses)
 		}
 	}
 }

@@ -227,7 +227,8 @@ func (s *survivor) judgeOffer(t *testing.T, offered mvcc.TS) {
 	}
 }
 
-// judgeT checks that a consistent T lacks no commit, is not far too early, and has the right price.
+// judgeT checks that a consistent T lacks no commit, is not far too early, and states its data loss
+// correctly.
 func (s *survivor) judgeT(t *testing.T, p *plan.Plan, all *tally) {
 	mark := mvcc.MaxTS
 	for _, a := range s.report(0).Activity {
@@ -241,7 +242,7 @@ func (s *survivor) judgeT(t *testing.T, p *plan.Plan, all *tally) {
 		all.kept += replicastate.Btoi(c.commit <= p.ToTS)
 		deleted += int64(replicastate.Btoi(c.commit > p.ToTS && (s.hasCommit(c) || s.onDisk(c))))
 	}
-	if got := p.Consistency.Price.Commits; got != deleted {
+	if got := p.Consistency.DeletedCommits.Commits; got != deleted {
 		t.Fatalf("%s: T %s deletes %d commits, the plan says %d", s, p.ToTS, deleted, got)
 	}
 }

@@ -33,18 +33,20 @@ func Cures(p *plan.Plan) bool {
 	return keepsLaterCommits && !slices.ContainsFunc(p.Problems, cannotAccept)
 }
 
-// Price says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
-func Price(c *report.Consistency) string { return DescribePrice(c.Price, c.TS, c.Newest) }
-
-// SafePrice says what a rewind to c.SafeTS deletes. That is the more careful choice of T: all
-// replicas with recent writes are proven complete until then.
-func SafePrice(c *report.Consistency) string {
-	return DescribePrice(c.SafePrice, c.SafeTS, c.Newest)
+// DescribeLoss says what a rewind to the consistent time deletes: "18 commits, the last 1.5s".
+func DescribeLoss(c *report.Consistency) string {
+	return DescribeDeleted(c.DeletedCommits, c.TS, c.Newest)
 }
 
-// DescribePrice says what a rewind from the newest commit to at deletes: "18 commits with 40 rows
+// DescribeSafeLoss says what a rewind to c.SafeTS deletes. That is the more careful choice of T:
+// all replicas with recent writes are proven complete until then.
+func DescribeSafeLoss(c *report.Consistency) string {
+	return DescribeDeleted(c.SafeDeleted, c.SafeTS, c.Newest)
+}
+
+// DescribeDeleted says what a rewind from the newest commit to at deletes: "18 commits with 40 rows
 // of your tables, the last 1.5s". All screens use these words. p may be nil.
-func DescribePrice(p *report.Price, at, newest mvcc.TS) string {
+func DescribeDeleted(p *report.DeletedCommits, at, newest mvcc.TS) string {
 	if p == nil {
 		return "all later commits"
 	}
@@ -62,8 +64,8 @@ func DescribePrice(p *report.Price, at, newest mvcc.TS) string {
 		cmp.Or(p.Newest, newest))
 }
 
-// describeCommits counts the transactions of a price and their rows; "" if it has neither.
-func describeCommits(p *report.Price) string {
+// describeCommits counts the deleted transactions and their rows; "" if there are neither.
+func describeCommits(p *report.DeletedCommits) string {
 	commits := humanize.Count(p.Commits, "commit", "commits")
 	if p.Estimated {
 		commits = "about " + commits

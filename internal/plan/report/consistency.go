@@ -63,8 +63,8 @@ type Consistency struct {
 	Time string  `json:"consistent_time,omitempty"`
 	// Newest is the newest commit_ts before a rewind.
 	Newest mvcc.TS `json:"newest_commit_ts,omitempty"`
-	// Price is what a rewind to TS deletes; nil if the stores have not counted it.
-	Price *Price `json:"price,omitempty"`
+	// DeletedCommits is what a rewind to TS deletes; nil if the stores have not counted it.
+	DeletedCommits *DeletedCommits `json:"price,omitempty"`
 	// Step is set if --to-ts consistent goes further back than TS, because a DDL job, an import or
 	// a restore is open at TS.
 	Step *JobStep `json:"before_job,omitempty"`
@@ -93,20 +93,20 @@ type Consistency struct {
 	Unproven Tables `json:"unproven,omitzero"`
 	// SafeTS is the remedy for Unproven: the newest time at which all recently written replicas are
 	// proven complete. It is 0 if it is not between the safe point and TS. It is unrelated to
-	// TiKV's safe-ts. SafePrice is what a rewind to it deletes.
-	SafeTS    mvcc.TS `json:"safe_ts,omitempty"`
-	SafeTime  string  `json:"safe_time,omitempty"`
-	SafePrice *Price  `json:"safe_price,omitempty"`
+	// TiKV's safe-ts. SafeDeleted is what a rewind to it deletes.
+	SafeTS      mvcc.TS         `json:"safe_ts,omitempty"`
+	SafeTime    string          `json:"safe_time,omitempty"`
+	SafeDeleted *DeletedCommits `json:"safe_price,omitempty"`
 	// Idle are the tables that are taken to be complete, because they show no recent write.
 	Idle Tables `json:"taken_for_idle,omitzero"`
 	// Silent are the tables whose writes end long before those of the others. Either their work has
 	// ended, perhaps with a leftover lock, or they lag. SilentSince is the T before the likeliest
 	// of these lags, and tables with an older one are Unproven. It is 0 if GC has passed them all.
-	// SilentPrice is what a rewind to that time deletes.
-	Silent          Tables  `json:"silent,omitzero"`
-	SilentSince     mvcc.TS `json:"silent_since_ts,omitempty"`
-	SilentSinceTime string  `json:"silent_since_time,omitempty"`
-	SilentPrice     *Price  `json:"silent_price,omitempty"`
+	// SilentDeleted is what a rewind to that time deletes.
+	Silent          Tables          `json:"silent,omitzero"`
+	SilentSince     mvcc.TS         `json:"silent_since_ts,omitempty"`
+	SilentSinceTime string          `json:"silent_since_time,omitempty"`
+	SilentDeleted   *DeletedCommits `json:"silent_price,omitempty"`
 	// Housekeeping are the tables of loss.Housekeeping that may lack their last writes. The four
 	// lists above leave them out.
 	Housekeeping Tables `json:"housekeeping,omitzero"`
@@ -151,8 +151,8 @@ type Tables struct {
 	Names   string  `json:"names,omitempty"` // for people: the first few tables, or else keys
 }
 
-// Price is what a rewind deletes.
-type Price struct {
+// DeletedCommits is what a rewind deletes.
+type DeletedCommits struct {
 	// Commits counts transactions. If it is 0 although rows change, they were not counted.
 	Commits   int64 `json:"commits"`
 	Estimated bool  `json:"estimated,omitempty"`
@@ -172,7 +172,7 @@ type Price struct {
 }
 
 // IsFree tells whether the rewind deletes no committed data.
-func (p *Price) IsFree() bool { return p.Commits+p.Rows+p.IndexEntries+p.RawEntries == 0 }
+func (p *DeletedCommits) IsFree() bool { return p.Commits+p.Rows+p.IndexEntries+p.RawEntries == 0 }
 
 // InDoubt returns the ids of the tables whose rows and indexes may differ.
 func (c *Consistency) InDoubt() []int64 {

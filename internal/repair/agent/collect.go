@@ -175,7 +175,7 @@ func applyPartToView(ctx context.Context, s *openedStore, o CollectOptions,
 		return nil, change.mismatchError("the plan has no part for this store",
 			hint.Say("make the plan again"))
 	}
-	change.pricesAlone = true
+	change.countsLossAlone = true
 	local := rpc.NewLocal(change.dir())
 	w := &writer{fs: s.FS, dir: local.Dir(),
 		options: &Options{Command: "collect", DryRun: true, Now: o.Now}}

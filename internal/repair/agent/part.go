@@ -59,9 +59,9 @@ type storeChange struct {
 	// alone means that the command names no other store. A rewind then decides locks by this
 	// store's records, and not by the plan.
 	alone bool
-	// pricesAlone: the driver cannot read all stores together, so this one estimates its own share
-	// of the price of a rewind.
-	pricesAlone bool
+	// countsLossAlone: the driver cannot read all stores together, so this one estimates its own
+	// share of the data loss of a rewind.
+	countsLossAlone bool
 
 	// The actions collect their output here, for assembleChange.
 	records      *rocks.Run // new records of the raft column family

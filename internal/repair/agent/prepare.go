@@ -140,7 +140,7 @@ func (a *agent) prepare(ctx context.Context, args Preparation) (*Prepared, error
 func (a *agent) startChange(ctx context.Context, args Preparation) {
 	change := newStoreChange(a.opened, a.plan, a.job.Threads, a.job.Memory)
 	change.quick, change.alone, change.raftLost = a.job.Quick, a.job.Alone, a.job.RaftLost
-	change.noPrompt, change.pricesAlone, change.copiesRows = args.Unasked, args.OnePart,
+	change.noPrompt, change.countsLossAlone, change.copiesRows = args.Unasked, args.OnePart,
 		args.CopiesRows
 	change.Result.PDDirs, change.Result.RepairDirs = args.PDDirs, args.Dirs
 	a.change = change
@@ -188,8 +188,8 @@ func (r reader) preview(ctx context.Context, _ rpc.Empty) (*Prepared, error) {
 	if err := r.change.completePreview(ctx, r.writer.options); err != nil {
 		return nil, r.writer.explainStop(err)
 	}
-	if r.change.pricesAlone {
-		if err := r.change.priceAlone(ctx, r.local); err != nil {
+	if r.change.countsLossAlone {
+		if err := r.change.countLossAlone(ctx, r.local); err != nil {
 			return nil, r.writer.explainStop(err)
 		}
 	}

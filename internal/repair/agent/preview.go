@@ -27,9 +27,9 @@ type Preview struct {
 	*Rewind
 	// All counts all keys of the store. Served counts those of which it has the best replica.
 	All, Served rewrite.Tally
-	// Price also has the versions in unapplied entries and behind locks. It is nil if the driver
-	// counts these for all stores together.
-	Price *deletedrows.Count `json:",omitempty"`
+	// DeletedCommits also has the versions in unapplied entries and behind locks. It is nil if the
+	// driver counts these for all stores together.
+	DeletedCommits *deletedrows.Count `json:"Price,omitempty"`
 	// Unreadable are the rows whose values at T cannot be read, by region.
 	Unreadable rewrite.LostValues
 	// RewoundBefore is nil unless an earlier rewind has deleted versions that were visible at T.
@@ -55,10 +55,10 @@ func (p *Preview) Records() deletedrows.Count {
 
 // Estimate returns the best numbers that the store has by itself.
 func (p *Preview) Estimate() deletedrows.Count {
-	if p.Price == nil {
+	if p.DeletedCommits == nil {
 		return p.Records()
 	}
-	return *p.Price
+	return *p.DeletedCommits
 }
 
 // Takes returns SecondsNeeded; 0 without a preview.
@@ -108,16 +108,16 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 	return nil
 }
 
-// priceAlone adds the versions in unapplied entries and behind locks to the preview, as far as this
-// store alone knows that they are committed. self answers for the store.
-func (sc *storeChange) priceAlone(ctx context.Context, self rpc.Client) (err error) {
+// countLossAlone adds the versions in unapplied entries and behind locks to the preview, as far as
+// this store alone knows that they are committed. self answers for the store.
+func (sc *storeChange) countLossAlone(ctx context.Context, self rpc.Client) (err error) {
 	p := sc.Result.Preview
 	if p == nil {
 		return nil
 	}
 	served := servedSpans(sc.plan, sc.Store)
 	isServed := func(key []byte) bool { return keyrange.HasKey(served, mvcc.EncodeBytes(nil, key)) }
-	p.Price, err = deletedrows.CountRewind(ctx, []rpc.Client{self}, p.Records(),
+	p.DeletedCommits, err = deletedrows.CountRewind(ctx, []rpc.Client{self}, p.Records(),
 		deletedrows.CountOptions{T: p.ToTS, IsServed: isServed})
 	return err
 }

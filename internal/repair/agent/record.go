@@ -56,8 +56,9 @@ func packShortPlan(p *plan.Plan, loss *loss.Summary) (header, packed []byte, _ e
 		ClusterID: p.ClusterID, ToTS: p.ToTS, ToTime: p.ToTime, Consistent: p.Consistent,
 		SafePoint: p.SafePoint, Alone: p.Alone, Mend: p.Mend, ByHand: p.ByHand, Forced: p.Forced,
 		FailedStores: p.FailedStores, LostNodes: p.LostNodes, LivingNodes: p.LivingNodes,
-		Summary: p.Summary, LossSummary: loss, Price: p.Price, DeletedRows: p.DeletedRows,
-		OpenJobs: p.OpenJobs, Counters: p.Counters, Floors: p.Floors, PD: p.PD,
+		Summary: p.Summary, LossSummary: loss, DeletedCommits: p.DeletedCommits,
+		DeletedRows: p.DeletedRows,
+		OpenJobs:    p.OpenJobs, Counters: p.Counters, Floors: p.Floors, PD: p.PD,
 		AfterRepair: p.AfterRepair, Stores: p.Header().Stores}
 	if p.Consistency != nil {
 		short.Consistency = new(*p.Consistency)

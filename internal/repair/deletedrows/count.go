@@ -27,8 +27,8 @@ import (
 // them. The file has the same versions.
 
 // MaxListed is the number of write records after T up to which the versions are listed one by one.
-// Unless the operator names a file, a larger rewind does not read its SSTs a second time: its price
-// is an estimate, and its rows are saved later.
+// Unless the operator names a file, a larger rewind does not read its SSTs a second time: its data
+// loss is an estimate, and its rows are saved later.
 const MaxListed = rewrite.MaxSmallRecords
 
 // An estimate ignores the locks if there is at most one for every fewLocks records.
@@ -99,8 +99,8 @@ type CountOptions struct {
 	SchemaAtT []cluster.Row
 }
 
-// CountRewind returns the price of a rewind. records has the numbers of the rewind's own pass over
-// the stores. If damage hides the versions, they are the estimate. The stores must answer the
+// CountRewind returns the data loss of a rewind. records has the numbers of the rewind's own pass
+// over the stores. If damage hides the versions, they are the estimate. The stores must answer the
 // questions of package cluster.
 func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o CountOptions) (*Count,
 	error) {

@@ -38,7 +38,7 @@ func TestFeedMayHaveLostCommits(t *testing.T) {
 func TestRewindOfDDLIsNotPlain(t *testing.T) {
 	for i, p := range []*plan.Plan{{}, {JobsTakenBack: make([]tidb.Job, 1)},
 		{SchemaChanges: make([]report.SchemaChange, 1)}} {
-		p.ToTS, p.Price = at(1), &report.Price{Rows: 1}
+		p.ToTS, p.DeletedCommits = at(1), &report.DeletedCommits{Rows: 1}
 		s := New(p, Evidence{Rewound: []*rewrite.TableTally{}})
 		if s.Deleted.OnlyRows != (i == 0) || Plan(p).Deleted.OnlyRows {
 			t.Errorf("plan %d: %+v", i, s.Deleted)

@@ -40,7 +40,7 @@ func Plan(p *plan.Plan) *loss.Summary {
 // New makes the summary of a plan.
 func New(p *plan.Plan, e Evidence) *loss.Summary {
 	newest := cmp.Or(p.Verdict(), new(report.Consistency)).Newest // 0 if it is unknown
-	s := &loss.Summary{Deleted: Rewind(p.ToTS, findPrice(p), newest)}
+	s := &loss.Summary{Deleted: Rewind(p.ToTS, findDeletedCommits(p), newest)}
 	if s.Deleted != nil {
 		s.Deleted.Tables = listRewound(e.Rewound)
 		// Without the evidence, p may be an outline.
@@ -104,23 +104,23 @@ func listErrors(problems []problem.Record) (names []string) {
 	return names
 }
 
-// findPrice returns what the rewind of a plan deletes; nil if nobody has counted it.
-func findPrice(p *plan.Plan) *report.Price {
-	if c := p.Consistency; p.Price == nil && p.Consistent && c != nil {
-		return c.Price // the planner has chosen T, and has estimated its price
+// findDeletedCommits returns what the rewind of a plan deletes; nil if nobody has counted it.
+func findDeletedCommits(p *plan.Plan) *report.DeletedCommits {
+	if c := p.Consistency; p.DeletedCommits == nil && p.Consistent && c != nil {
+		return c.DeletedCommits // the planner has chosen T, and has estimated its data loss
 	}
-	return p.Price
+	return p.DeletedCommits
 }
 
 // Rewind returns the commits that a rewind to t deletes; nil if t is 0, or if it deletes none.
-// price is nil if nobody has counted them.
-func Rewind(t mvcc.TS, price *report.Price, newest mvcc.TS) *loss.Rewind {
-	if t == 0 || price != nil && price.IsFree() {
+// deleted is nil if nobody has counted them.
+func Rewind(t mvcc.TS, deleted *report.DeletedCommits, newest mvcc.TS) *loss.Rewind {
+	if t == 0 || deleted != nil && deleted.IsFree() {
 		return nil
 	}
-	counts := *cmp.Or(price, new(report.Price))
+	counts := *cmp.Or(deleted, new(report.DeletedCommits))
 	counts.Newest = cmp.Or(counts.Newest, newest)
-	return &loss.Rewind{T: t, ToTime: t.RFC3339(), Price: counts}
+	return &loss.Rewind{T: t, ToTime: t.RFC3339(), DeletedCommits: counts}
 }
 
 // findPeriod returns the period in which commits may be missing; nil if there is none. It leaves

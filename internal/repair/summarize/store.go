@@ -27,7 +27,7 @@ func Store(res *agent.Result, p *plan.Plan, forced []string) *loss.Summary {
 		s.Missing = loss.NewPeriod(since, until, false)
 	}
 	if t := res.Totals; t != nil { // a reset of one store may have no plan
-		rows := &report.Price{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
+		rows := &report.DeletedCommits{Rows: t.RowsChanged, RawEntries: t.RawRemoved}
 		s.Deleted = Rewind(t.ToTS, rows, t.NewestCommitTS)
 	}
 	if slices.Contains(accepted, new(problem.RowsNotCompared).Name()) {

@@ -33,9 +33,9 @@ func (b *Repair) describeRows(fs fsys.FS, t *journal.Tx, p *plan.Plan) {
 	}
 	switch {
 	case !b.Done() || t.J.Discarded || p.DeclinesRows() || note.IsDeclined:
-	case p.Price != nil:
-		b.RowsUnsaved, b.RawUnsaved = p.Price.Rows > 0, p.Price.RawEntries
-	case b.Result != nil && b.Result.Rewind != nil: // early releases have no price in the plan
+	case p.DeletedCommits != nil:
+		b.RowsUnsaved, b.RawUnsaved = p.DeletedCommits.Rows > 0, p.DeletedCommits.RawEntries
+	case b.Result != nil && b.Result.Rewind != nil: // early plans have no DeletedCommits
 		b.RowsUnsaved, b.RawUnsaved = b.Result.Rewind.RowsChanged > 0, b.Result.Rewind.RawRemoved
 	default:
 		b.RowsUnsaved = !t.J.Idle

@@ -1,6 +1,6 @@
 // Package choice decides which recover to recommend: one that keeps all commits, or a rewind.
-// table.go has the rule. Each choice is a value with its price, its refusals, and what stays wrong
-// after it, which the text, the page and --json all print.
+// table.go has the rule. Each choice is a value with its data loss, its refusals, and what stays
+// wrong after it, which the text, the page and --json all print.
 //
 // The package reads no store. The caller makes the dry run of each command for it.
 package choice
@@ -75,8 +75,8 @@ func (t RecoverFlags) Flags() (flags []hint.Arg) {
 type Choice struct {
 	RecoverFlags
 	DryRun
-	// Price is nil if the command rewinds nothing, or if its T is not known yet.
-	Price *Price
+	// Deletion is nil if the command rewinds nothing, or if its T is not known yet.
+	Deletion *Deletion
 	// Reason is set for the choice that Recommend has made.
 	Reason Reason
 
@@ -84,19 +84,19 @@ type Choice struct {
 	basis *report.Consistency
 }
 
-// Price is what a rewind deletes: the commits after T, up to Newest.
-type Price struct {
-	T             mvcc.TS `json:"to_ts"`
-	Newest        mvcc.TS `json:"newest_commit_ts"`
-	*report.Price         // nil: they were not counted
+// Deletion is what a rewind deletes: the commits after T, up to Newest.
+type Deletion struct {
+	T                      mvcc.TS `json:"to_ts"`
+	Newest                 mvcc.TS `json:"newest_commit_ts"`
+	*report.DeletedCommits         // nil: they were not counted
 }
 
-// setPrice takes the price that the command's own preview will state. If the dry run has not got
-// that far, it takes the planner's estimate.
-func (c *Choice) setPrice(estimate Price) {
-	c.Price = &estimate
-	if p := c.Plan; p != nil && p.Price != nil {
-		c.Price = &Price{p.ToTS, p.Price.Newest, p.Price}
+// setDeletion takes the data loss that the command's own preview will state. If the dry run has not
+// got that far, it takes the planner's estimate.
+func (c *Choice) setDeletion(estimate Deletion) {
+	c.Deletion = &estimate
+	if p := c.Plan; p != nil && p.DeletedCommits != nil {
+		c.Deletion = &Deletion{p.ToTS, p.DeletedCommits.Newest, p.DeletedCommits}
 	}
 }
 
@@ -188,21 +188,21 @@ func weigh(keep Choice, plain *plan.Plan, dryRun func(RecoverFlags) DryRun) []Ch
 func listRewinds(plain *plan.Plan, best Recommendation,
 	dryRun func(RecoverFlags) DryRun) (rewinds []Choice) {
 	v := plain.Verdict()
-	add := func(c Choice, t mvcc.TS, estimate *report.Price) {
+	add := func(c Choice, t mvcc.TS, estimate *report.DeletedCommits) {
 		c.basis = v
-		c.setPrice(Price{t, v.Newest, estimate})
+		c.setDeletion(Deletion{t, v.Newest, estimate})
 		rewinds = append(rewinds, c)
 	}
 	if recoverypoint.Cures(plain) && (best.Kind == Consistent || !v.Outage.IsTooLate(v.TS)) {
 		rewind := planRewind(RecoverFlags{Kind: Consistent}, dryRun)
 		v = cmp.Or(rewind.StaysWrong(), v)
-		add(rewind, v.TS, v.Price)
+		add(rewind, v.TS, v.DeletedCommits)
 		if best.Kind == Short {
 			add(planRewind(best.RecoverFlags, dryRun), best.T, nil)
 		}
 	}
 	if t := v.SilentSince; t != 0 {
-		add(planRewind(RecoverFlags{Kind: Earlier, T: t}, dryRun), t, v.SilentPrice)
+		add(planRewind(RecoverFlags{Kind: Earlier, T: t}, dryRun), t, v.SilentDeleted)
 	}
 	return rewinds
 }
@@ -282,7 +282,7 @@ func prefersRewind(keep, rewind Choice) bool {
 // is older than the ten minutes that TiDB keeps at least, or the plan names rows that GC has taken.
 func (c Choice) mayPassGC() bool {
 	isCollected := func(r plan.LossRange) bool { return r.Cause == replicastate.LossCollected }
-	return c.Price.T < recoverypoint.Before(c.Price.Newest, recoverypoint.Reach) ||
+	return c.Deletion.T < recoverypoint.Before(c.Deletion.Newest, recoverypoint.Reach) ||
 		c.Plan != nil && c.Plan.Losses != nil &&
 			slices.ContainsFunc(c.Plan.Losses.Ranges, isCollected)
 }

@@ -36,7 +36,8 @@ func planned(v report.Consistency) DryRun {
 // rewindMeets returns dry runs that end with err, or with the problems that they do not accept.
 func rewindMeets(err error, problems ...problem.Problem) func(RecoverFlags) DryRun {
 	return func(t RecoverFlags) DryRun {
-		r := planned(report.Consistency{TS: ago(2 * time.Second), Price: &report.Price{Commits: 5}})
+		r := planned(report.Consistency{TS: ago(2 * time.Second),
+			DeletedCommits: &report.DeletedCommits{Commits: 5}})
 		r.Err, r.Refusals = err, slices.DeleteFunc(problem.Describe(problems),
 			func(p problem.Record) bool { return slices.Contains(t.Forced(), p.Name) })
 		return r
@@ -51,8 +52,8 @@ func commandOf(c Choice) hint.Message {
 func screen(all []Choice) string {
 	advised := all[len(all)-1]
 	said := fmt.Sprint(advised.Purpose(), advised.Warn(len(all) > 1))
-	if advised.Price != nil { // in the loss summary
-		said += advised.Price.String()
+	if advised.Deletion != nil { // in the loss summary
+		said += advised.Deletion.String()
 	}
 	for _, c := range all[:len(all)-1] {
 		said += fmt.Sprint(c.Offer("otherwise"), c.Detail(commandOf(c)))
@@ -60,7 +61,8 @@ func screen(all []Choice) string {
 	return said
 }
 
-// Whatever the rewind meets, both choices are shown, with the partial transactions and the price.
+// Whatever the rewind meets, both choices are shown, with the partial transactions and the data
+// loss.
 func TestNoChoiceIsDropped(t *testing.T) {
 	const keep, rewind = "recover", "recover --to-ts consistent"
 	index := &problem.JobAtT{Resumes: true,

@@ -15,7 +15,7 @@ type JSON struct {
 	// Command is absent if the choice needs no repair, or if that would fail.
 	Command    string              `json:"command,omitempty"`
 	Advice     hint.Message        `json:"advice,omitempty"` // Command in structured form
-	Price      *Price              `json:"price,omitempty"`
+	Deletion   *Deletion           `json:"price,omitempty"`
 	StaysWrong *report.Consistency `json:"consistency,omitempty"`
 	Refusals   []problem.Record    `json:"refusals"`
 	// IsComplete is false if the command may refuse for more reasons than Refusals.
@@ -27,7 +27,7 @@ type JSON struct {
 func Describe(choices []Choice, command func(Choice) hint.Message) (out []JSON) {
 	for i, c := range choices {
 		j := JSON{RecoverFlags: c.RecoverFlags, Advised: i == len(choices)-1, Reason: c.Reason,
-			Price:      c.Price,
+			Deletion:   c.Deletion,
 			StaysWrong: c.StaysWrong(), Refusals: append([]problem.Record{}, c.Refusals...),
 			IsComplete: !c.IsOutcomeUnknown()}
 		if c.Fails() {

@@ -94,8 +94,8 @@ func comparePreviews(t *testing.T, name string, o *report.Outage) {
 	}
 	for _, c := range all {
 		p := *plain.Plan
-		if c.Price != nil {
-			p.ToTS = c.Price.T
+		if c.Deletion != nil {
+			p.ToTS = c.Deletion.T
 		}
 		if _, objects := RecommendInstead(&p); objects == (c.Kind == want) {
 			t.Errorf("%s: the preview of %s objects: %t", name, c.Kind, objects)

@@ -14,7 +14,7 @@ import (
 
 // This file puts a choice into the words of check.
 
-// Purpose says what the recommended choice does, and why. The loss summary has its price.
+// Purpose says what the recommended choice does, and why. The loss summary has its data loss.
 func (c Choice) Purpose() string {
 	purpose := c.describeAim()
 	if c.Reason != "" {
@@ -39,9 +39,9 @@ func (c Choice) Warn(hasOthers bool) (all hint.Message) {
 func (c Choice) Offer(change string) string {
 	effect := "keep all commits, which may leave data inconsistent"
 	if c.Kind == Earlier {
-		effect = "rewind to before a suspected lag, and delete " + c.Price.String()
+		effect = "rewind to before a suspected lag, and delete " + c.Deletion.String()
 	} else if c.Kind != KeepAll {
-		effect = "rewind, and delete " + c.Price.String()
+		effect = "rewind, and delete " + c.Deletion.String()
 	} else if v := c.StaysWrong(); v != nil && v.PartialCount > 0 {
 		effect = "keep all commits, and at least " +
 			humanize.Count(v.PartialCount, "partial transaction", "partial transactions")
@@ -64,7 +64,7 @@ func (c Choice) Detail(command hint.Message) hint.Message {
 		words += ": " + recoverypoint.Suspicion(c.basis)
 	}
 	if c.Kind != KeepAll {
-		words += ". That deletes " + c.Price.String()
+		words += ". That deletes " + c.Deletion.String()
 	}
 	words = strings.Join(append([]string{words}, c.listWarnings(true)...), "; ")
 	switch {
@@ -82,14 +82,14 @@ func (c Choice) describeAim() string {
 		return "keep all surviving commits"
 	case c.Kind == Earlier:
 		return "rewind to before a suspected replication lag"
-	case c.Kind == Consistent && (c.Price == nil || c.precedesAllSigns()):
+	case c.Kind == Consistent && (c.Deletion == nil || c.precedesAllSigns()):
 		return "rewind to the last consistent time"
 	}
 	return "rewind to before the recent signs of replication lag, but not the older ones"
 }
 
 func (c Choice) listWarnings(hasOthers bool) (warnings []string) {
-	if c.Kind != KeepAll && c.Price == nil {
+	if c.Kind != KeepAll && c.Deletion == nil {
 		warnings = append(warnings, "the command rewinds only if the stopped stores show a "+
 			"replication lag. Its preview states the data loss")
 	}
@@ -120,11 +120,11 @@ func (c Choice) listWarnings(hasOthers bool) (warnings []string) {
 	return warnings
 }
 
-func (p *Price) String() string {
-	if p.Price == nil {
+func (p *Deletion) String() string {
+	if p.DeletedCommits == nil {
 		return "the commits of the last " + humanize.Between(p.T, p.Newest)
 	}
-	return recoverypoint.DescribePrice(p.Price, p.T, p.Newest)
+	return recoverypoint.DescribeDeleted(p.DeletedCommits, p.T, p.Newest)
 }
 
 // describeRefusals names the flags that accept the refusals, or one that no flag accepts.

@@ -99,7 +99,7 @@ func (tj *txnJudge) addMissingWrite(x *AssignedRange, key []byte, commit mvcc.TS
 // cluster had lost the write, too, as after PD's online recovery. That is no lag of a replica.
 func (tj *txnJudge) predatesCopies(x *AssignedRange, commit mvcc.TS) bool {
 	until := tj.ends.CompleteUntil(x)
-	return tj.ends.Skewed && commit < recoverypoint.Before(until, recoverypoint.SuspicionPrice)
+	return tj.ends.Skewed && commit < recoverypoint.Before(until, recoverypoint.MaxLossOnSuspicion)
 }
 
 // RangeTable names the keys of one table in one range.

@@ -50,7 +50,7 @@ func (la *Analysis) judgeConsistency(counterLags decide.Lags) (*report.Consisten
 
 	// The count and the consistent time now include the previous repair. Explain them.
 	verdict.SetBy = la.decidingLag(times, verdict.PartialCount)
-	la.priceConsistentTime(verdict)
+	la.countLossOfConsistentTime(verdict)
 	la.classifyDoubts(verdict, times, doubts)
 	verdict.Refusals = la.foreseeRefusals(verdict)
 	la.reportCurableTxns(verdict, olderNonZero(oldestCurableTS(missingKeys),
@@ -151,15 +151,16 @@ func (la *Analysis) decidingLag(times *recoverypoint.Time, partial int) *report.
 	return lag
 }
 
-// priceConsistentTime sets how many commits a rewind to the consistent time deletes.
-func (la *Analysis) priceConsistentTime(verdict *report.Consistency) {
+// countLossOfConsistentTime sets how many commits a rewind to the consistent time deletes.
+func (la *Analysis) countLossOfConsistentTime(verdict *report.Consistency) {
 	// --to-ts consistent plans twice: first to find T, and then to rewind. The second plan states T
 	// as its consistent time. It takes the numbers of the first, which has seen the locks after T.
 	if first := la.Opt.Found; first != nil && la.Rewinds() {
 		verdict.TS = la.Opt.ToTS
-		verdict.Newest, verdict.Price, verdict.SetBy = first.Newest, first.Price, first.SetBy
-		if verdict.Price == nil {
-			la.setPrice(verdict)
+		verdict.Newest, verdict.DeletedCommits, verdict.SetBy =
+			first.Newest, first.DeletedCommits, first.SetBy
+		if verdict.DeletedCommits == nil {
+			la.setDeletedCommits(verdict)
 		}
 		return
 	}
@@ -167,12 +168,12 @@ func (la *Analysis) priceConsistentTime(verdict *report.Consistency) {
 		return // such a rewind would delete no more than this plan does
 	}
 	if verdict.Unanswered {
-		// Missing answers can still move the consistent time. Ask the stores for its price already:
-		// if the time stays, that saves a round of questions.
+		// Missing answers can still move the consistent time. Ask the stores for the commits after
+		// it already: if the time stays, that saves a round of questions.
 		la.askAhead(verdict.TS)
 		return
 	}
-	la.setPrice(verdict)
+	la.setDeletedCommits(verdict)
 }
 
 // foreseeRefusals returns the problems that would refuse the rewind which a verdict offers, as far

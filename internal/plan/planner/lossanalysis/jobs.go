@@ -75,7 +75,7 @@ func (la *Analysis) moveTBeforeJob(periods []report.JobPeriod,
 		return nil
 	}
 	// Without a lag, the entire rewind must stay cheap.
-	lastSeconds := recoverypoint.Before(la.NewestCommit(), recoverypoint.SuspicionPrice)
+	lastSeconds := recoverypoint.Before(la.NewestCommit(), recoverypoint.MaxLossOnSuspicion)
 	if before.TS < lastSeconds && lastSeconds <= proposed && allResume(open.At(proposed)) {
 		return nil
 	}
@@ -100,7 +100,8 @@ func (la *Analysis) refuseTInJob(late lateKeys, consistentTS mvcc.TS) {
 	jobs := open.At(t)
 	n := min(len(jobs), jobsNamed)
 	la.notes.AddProblem(&problem.JobAtT{T: t, Jobs: jobs[:n], More: len(jobs) - n,
-		Before: la.addPrice(before), After: la.addPrice(after), Resumes: allResume(jobs)})
+		Before: la.addDeletedCommits(before), After: la.addDeletedCommits(after),
+		Resumes: allResume(jobs)})
 }
 
 // periodsToAvoid asks the stores for the jobs, and returns the periods in which t must not lie.
@@ -170,14 +171,14 @@ func goodAfter(period *report.JobPeriod, consistentTS mvcc.TS) problem.GoodTime 
 // isUsableTime tells whether t has a time, and not a reason why there is none.
 func isUsableTime(t problem.GoodTime) bool { return t.None == "" }
 
-// addPrice adds the number of commits that a rewind to the suggested time t would delete. It skips
-// the count if the operator has accepted JobAtT, and so needs no other time. The question is
-// optional.
-func (la *Analysis) addPrice(t problem.GoodTime) problem.GoodTime {
+// addDeletedCommits adds the number of commits that a rewind to the suggested time t would delete.
+// It skips the count if the operator has accepted JobAtT, and so needs no other time. The question
+// is optional.
+func (la *Analysis) addDeletedCommits(t problem.GoodTime) problem.GoodTime {
 	if !isUsableTime(t) || slices.Contains(la.Opt.Forced, new(problem.JobAtT).Name()) {
 		return t
 	}
-	if la.askPrice(t.TS, decide.AnswerOptional) {
+	if la.askDeletedCommits(t.TS, decide.AnswerOptional) {
 		p := la.commitsAfter(t.TS)
 		t.Commits, t.Estimated = &p.Commits, p.Estimated
 	}

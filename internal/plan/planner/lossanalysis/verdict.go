@@ -93,8 +93,8 @@ func (la *Analysis) classifyDoubts(verdict *report.Consistency, ends *recoverypo
 	}
 	verdict.SilentSinceTime = verdict.SilentSince.RFC3339()
 	if since := verdict.SilentSince; since != 0 &&
-		la.Ask(la.notes, la.priceQuestion(since), decide.AnswerOptional) {
-		verdict.SilentPrice = la.commitsAfter(since)
+		la.Ask(la.notes, la.deletedCommitsQuestion(since), decide.AnswerOptional) {
+		verdict.SilentDeleted = la.commitsAfter(since)
 	}
 	isSilent := func(d *doubt) bool { return !d.hasRecentWrites }
 	verdict.Written = la.tablesOf(slices.DeleteFunc(doubts, isSilent))
@@ -187,7 +187,7 @@ func cautiousTime(doubts []*doubt) mvcc.TS {
 	return earliest
 }
 
-// offerCautiousT offers the operator an earlier T, with its price. The verdict calls it SafeTS.
+// offerCautiousT offers the operator an earlier T, with its data loss. The verdict calls it SafeTS.
 func (la *Analysis) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.TS) {
 	gcSafePoint, _, _ := la.SafePoint()
 	consistentT := verdict.At() // verdict.TS, or the newest commit if no replica lags
@@ -199,12 +199,12 @@ func (la *Analysis) offerCautiousT(verdict *report.Consistency, cautiousT mvcc.T
 		return // nothing shows which replicas were being written
 	}
 	// Prefer the offer of the earlier plan that has chosen T (Found), if it is early enough.
-	// Otherwise the stores count the price. The plan does not wait for that answer.
-	if earlier := la.Opt.Found; earlier != nil && earlier.SafePrice != nil &&
+	// Otherwise the stores count the data loss. The plan does not wait for that answer.
+	if earlier := la.Opt.Found; earlier != nil && earlier.SafeDeleted != nil &&
 		earlier.SafeTS <= cautiousT {
-		verdict.SafeTS, verdict.SafePrice = earlier.SafeTS, earlier.SafePrice
-	} else if la.askPrice(cautiousT, decide.AnswerOptional) {
-		verdict.SafeTS, verdict.SafePrice = cautiousT, la.commitsAfter(cautiousT)
+		verdict.SafeTS, verdict.SafeDeleted = earlier.SafeTS, earlier.SafeDeleted
+	} else if la.askDeletedCommits(cautiousT, decide.AnswerOptional) {
+		verdict.SafeTS, verdict.SafeDeleted = cautiousT, la.commitsAfter(cautiousT)
 	} else {
 		verdict.SafeTS = cautiousT
 	}

@@ -46,7 +46,7 @@ const (
 func AttachKept(to *rpc.Local, s *scan.Store, k *Kept) {
 	cluster.AttachDescribed(to, s, k.Info, k.AppliedSeq)
 	to.Attach(k)
-	// Only the price of a rewind needs this answer.
+	// Only the count of the deleted commits needs this answer.
 	to.Attach(ExistedAt(func(mvcc.TS, []byte) (bool, bool) { return false, true }))
 }
 
