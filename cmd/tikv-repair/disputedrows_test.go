@@ -56,7 +56,7 @@ func shortPut(key string, start, commit mvcc.TS, value string) report.Record {
 func rewindIntact(t *testing.T) ([]byte, savedVersion) {
 	s := newSite(t, "tidb-mistakes")
 	s.run(0, rewindMistakes+" --deleted-rows /now.jsonl", s.dirs...)
-	puts := slices.DeleteFunc(s.readReceipt("/now.jsonl"),
+	puts := slices.DeleteFunc(s.readRowsFile("/now.jsonl"),
 		func(v savedVersion) bool { return v.Row == nil })
 	return s.file("/now.jsonl"), slices.MaxFunc(puts,
 		func(a, b savedVersion) int { return cmp.Compare(a.CommitTS, b.CommitTS) })

@@ -97,8 +97,8 @@ func TestRewindCopiesNoLongValues(t *testing.T) {
 		out := strings.Join(strings.Fields(onSmallDisk(t, s.mem, deletedBytes/2, reset+" /data")),
 			" ")
 		contains(t, out, "hold 33.", "MiB more until discard", "changes more than 64")
-		if n := s.keptBytes(); n > deletedBytes/100 || len(s.listReceipts()) > 0 {
-			t.Errorf("%s: it has kept %d bytes, and saved %v", name, n, s.listReceipts())
+		if n := s.keptBytes(); n > deletedBytes/100 || len(s.listRowsFiles()) > 0 {
+			t.Errorf("%s: it has kept %d bytes, and saved %v", name, n, s.listRowsFiles())
 		}
 		later := s.file(s.saveLater(0, s.dirs...).File)
 		s.mem = start

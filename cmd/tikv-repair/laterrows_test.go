@@ -145,7 +145,7 @@ func largeRewind(t *testing.T) *site {
 // After GC, a previous version is either the true one, or is marked as unreadable.
 func TestLaterFileGuessesNoPreviousVersion(t *testing.T) {
 	s := largeRewind(t)
-	fs, want := memfs.New(s.mem), s.readReceipt("/now.jsonl")
+	fs, want := memfs.New(s.mem), s.readRowsFile("/now.jsonl")
 	// Each changed row has lost its version at T, and shows an older one beside a new one.
 	var records []report.Record
 	for _, v := range want {
@@ -163,7 +163,7 @@ func TestLaterFileGuessesNoPreviousVersion(t *testing.T) {
 		}
 	}
 	r := s.saveLater(2, s.dirs...)
-	got, marked := s.readReceipt(r.File), int64(0)
+	got, marked := s.readRowsFile(r.File), int64(0)
 	lines := bytes.Split(s.file(r.File), []byte("\n"))
 	for i, v := range got {
 		if bytes.Contains(lines[i], []byte(`"before_unreadable":true`)) {
@@ -236,7 +236,7 @@ func TestDiscardKeepsTheOnlyCopyOfRows(t *testing.T) {
 	if !strings.Contains(said, "rows-not-saved") || !strings.Contains(said, command) {
 		t.Error(said)
 	}
-	if r := s.saveLater(0, s.dirs...); r.Lines == 0 || len(s.readReceipt(r.File)) != int(r.Lines) {
+	if r := s.saveLater(0, s.dirs...); r.Lines == 0 || len(s.readRowsFile(r.File)) != int(r.Lines) {
 		t.Errorf("%+v", r)
 	}
 	if status, _ = s.run(0, "status", s.dirs...); strings.Contains(status, command) {
@@ -259,7 +259,7 @@ func TestUndoMakesTheFilesVoid(t *testing.T) {
 	const abandoned = "/lost.jsonl.0123456789abcdef.tikv-repair.tmp"
 	must(s.mem.Create(abandoned, vfs.WriteCategoryUnspecified)).Close()
 	s.run(0, "undo --yes", s.dirs...)
-	left := s.listReceipts()
+	left := s.listRowsFiles()
 	slices.Sort(left)
 	if !slices.Equal(left, []string{first[1:] + ".undone", "later.jsonl.undone"}) {
 		t.Fatal(left)
@@ -289,7 +289,7 @@ func TestUndoOfACopyLeavesTheFileValid(t *testing.T) {
 		t.Error(out)
 	}
 	s.run(0, "undo --yes", s.dirs...)
-	if left := s.listReceipts(); !slices.Equal(left, []string{file[1:] + ".undone"}) {
+	if left := s.listRowsFiles(); !slices.Equal(left, []string{file[1:] + ".undone"}) {
 		t.Error(left)
 	}
 }

@@ -87,7 +87,7 @@ func TestPartialTransactionsAreNamed(t *testing.T) {
 		c.TS.String()+s.failed(), s.dirs...)
 	s.wantTexts(out, "!not the recommended")
 	marked := map[mvcc.TS]bool{}
-	for _, v := range s.readReceipt("/rows") {
+	for _, v := range s.readRowsFile("/rows") {
 		marked[v.Transaction] = v.Partial
 	}
 	if len(c.Partial) != 14 ||
@@ -114,7 +114,7 @@ func TestStatedLossIsTheEntireLoss(t *testing.T) {
 			v := s.books(s.facts.End).Judge(ledger, bank.Disks{}, bank.Claims{T: p.ToTS})
 			saved, unsaved := map[bank.Version]bool{}, 0
 			if p.ToTS != 0 {
-				for _, line := range s.readReceipt(p.DeletedRows) {
+				for _, line := range s.readRowsFile(p.DeletedRows) {
 					saved[bank.Version{Key: line.Key, CommitTS: line.CommitTS}] = true
 				}
 			}

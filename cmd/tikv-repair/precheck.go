@@ -32,7 +32,7 @@ import (
 
 // checkRepairFlags is the PreRunE of recover and reset.
 func (a *app) checkRepairFlags(cmd *cobra.Command, o *planOptions) error {
-	deletedRows, err := a.receiptOptions(o)
+	deletedRows, err := a.rowsFileOptions(o)
 	if err != nil {
 		return err
 	}

@@ -53,8 +53,8 @@ func (o *planOptions) addDeletedRows(f *pflag.FlagSet) {
 		"`file` for the rows that a rewind deletes, or: none")
 }
 
-// receiptOptions reads --deleted-rows.
-func (a *app) receiptOptions(o *planOptions) (r deletedrows.Options, err error) {
+// rowsFileOptions reads --deleted-rows.
+func (a *app) rowsFileOptions(o *planOptions) (r deletedrows.Options, err error) {
 	r = deletedrows.Options{FS: a.FS, File: o.deletedRows, Dirs: a.OutputDirs}
 	switch {
 	case o.out != "" && r.IsDemanded():
@@ -77,7 +77,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	if err := a.OneStore(dirs); err != nil {
 		return err
 	}
-	deletedRows, err := a.receiptOptions(o)
+	deletedRows, err := a.rowsFileOptions(o)
 	if err != nil {
 		return err
 	}

@@ -150,7 +150,7 @@ func TestResumeSavesTheRowsWhileGCWaits(t *testing.T) {
 	o.pd.Changed = func(request string) bool {
 		if strings.Contains(request, addReplicas) {
 			hasWaited = true
-			if len(o.listReceipts()) != 1 || len(o.pd.Services()) > 0 {
+			if len(o.listRowsFiles()) != 1 || len(o.pd.Services()) > 0 {
 				t.Error("the wait for the replicas comes first")
 			}
 		}
@@ -230,8 +230,8 @@ func TestResumeWritesNoRowsOfEncryptedStores(t *testing.T) {
 	o := newOwing(t, "single-encrypted", "")
 	o.want(0, "resume", "the stores are encrypted", "$ tikv-repair deleted-rows")
 	o.wantHold()
-	if len(o.listReceipts()) > 0 {
-		t.Fatal(o.listReceipts())
+	if len(o.listRowsFiles()) > 0 {
+		t.Fatal(o.listRowsFiles())
 	}
 	o.want(0, "deleted-rows")
 	o.wantNoHold()
@@ -244,9 +244,9 @@ func TestResumeHoldsNothingIfNoFileIsOwed(t *testing.T) {
 		if flags == "" {
 			o.want(0, "deleted-rows")
 		}
-		files := o.listReceipts()
+		files := o.listRowsFiles()
 		if out := o.want(0, "resume"); strings.Contains(out, "GC waits") ||
-			len(o.listReceipts()) != len(files) {
+			len(o.listRowsFiles()) != len(files) {
 			t.Errorf("%s: %s", flags, out)
 		}
 		o.wantNoHold()

@@ -246,7 +246,7 @@ func TestDeletedRowsAsksTheRunningPD(t *testing.T) {
 	pd, s := newGCPD(t), serving{largeRewind(t), []string{"/data"}}
 	fs := memfs.New(s.mem)
 	var newer []report.Record
-	for _, v := range s.readReceipt("/now.jsonl") {
+	for _, v := range s.readRowsFile("/now.jsonl") {
 		commit := mvcc.TS(s.facts.End) + 1<<30
 		newer = append(newer, writeRecord(must(hex.DecodeString(v.Key)), mvcc.WriteDelete, commit-1,
 			commit))

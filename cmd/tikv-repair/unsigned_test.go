@@ -22,7 +22,7 @@ func TestUnsignedRowIDs(t *testing.T) {
 	res := s.runRewind("recover --safe-point 1 --force=job-at-t,most-rows-lost " +
 		"--to-ts=471501608819884033")
 	var handles []string
-	for _, v := range s.readReceipt(res.DeletedRows.File) {
+	for _, v := range s.readRowsFile(res.DeletedRows.File) {
 		if v.Table == "shop.high" {
 			handles = append(handles, v.Handle)
 		}

@@ -94,7 +94,7 @@ type ClusterResult struct {
 	// LossSummary is that of the plan, with the problems that the stores have accepted since.
 	LossSummary *loss.Summary `json:"loss_summary,omitempty"`
 	// DeletedRows says where these versions are saved; nil if the repair deletes none.
-	DeletedRows *deletedrows.Receipt `json:"deleted_rows,omitempty"`
+	DeletedRows *deletedrows.FileStatus `json:"deleted_rows,omitempty"`
 	// Losses is the loss statement of the plan, with the rows that the loss check has found since.
 	Losses *plan.Losses `json:"losses,omitempty"`
 	Dirs   []string     `json:"-"` // of all stores

@@ -171,7 +171,7 @@ func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count,
 		return nil
 	}
 	if count.Damage != nil {
-		return d.noteReceipt("", count.Damage)
+		return d.noteFileStatus("", count.Damage)
 	}
 	job := &deletedrows.Job{Stores: d.memberStores(), CountOptions: o, Count: count,
 		Note: d.plan.RowsNote, Threads: d.options.Threads, Memory: d.options.Memory}
@@ -181,18 +181,18 @@ func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count,
 		d.rowsFile.Write = func(io.Writer) error { return nil }
 	}
 	path, isWritten, chooseErr := d.rowsFile.Choose(!d.options.DryRun && d.options.Silent == nil)
-	err := d.noteReceipt(path, chooseErr)
+	err := d.noteFileStatus(path, chooseErr)
 	if chooseErr == nil && !isWritten {
 		d.result.DeletedRows.Estimate = deletedrows.EstimateFile(count, count.Lines())
 	}
 	return err
 }
 
-// noteReceipt puts the path of the file into the plan and the result, or the error that has
+// noteFileStatus puts the path of the file into the plan and the result, or the error that has
 // prevented it. It returns that error only if the repair must not go on.
-func (d *driver) noteReceipt(path string, err error) error {
+func (d *driver) noteFileStatus(path string, err error) error {
 	if err == nil {
-		d.plan.DeletedRows, d.result.DeletedRows = path, &deletedrows.Receipt{File: path}
+		d.plan.DeletedRows, d.result.DeletedRows = path, &deletedrows.FileStatus{File: path}
 		return nil
 	}
 	d.plan.DeletedRows, d.result.DeletedRows, d.rowsFile = "", deletedrows.Failure(err), nil
@@ -216,7 +216,7 @@ func (d *driver) saveDeletedRows(ctx context.Context) error {
 		return cmp.Or(damage, err)
 	}
 	d.options.Step("saving the deleted rows")
-	if err := d.noteReceipt(d.rowsFile.Save()); damage != nil || err != nil {
+	if err := d.noteFileStatus(d.rowsFile.Save()); damage != nil || err != nil {
 		return cmp.Or(damage, err)
 	}
 	if path := d.plan.DeletedRows; path != "" {
@@ -268,14 +268,15 @@ func (d *driver) declinesRows() bool {
 		d.plan.DeletedRows == "" && d.options.DeletedRows.File == deletedrows.None
 }
 
-// recallReceipt puts the receipt into the result of a run that has not made its plan.
-func (d *driver) recallReceipt() (err error) {
+// recallFileStatus puts the status of the deleted-rows file into the result of a run that has not
+// made its plan.
+func (d *driver) recallFileStatus() (err error) {
 	switch p := d.plan; {
 	case p.ToTS == 0 || p.DeletedCommits != nil && p.DeletedCommits.Rows == 0:
 	case d.declinesRows() && !d.options.DeletedRows.IsDemanded():
-		d.result.DeletedRows = &deletedrows.Receipt{NotSaved: deletedrows.Declined}
+		d.result.DeletedRows = &deletedrows.FileStatus{NotSaved: deletedrows.Declined}
 	case d.options.Given != nil:
-		d.result.DeletedRows = &deletedrows.Receipt{NotSaved: deletedrows.ByPlan}
+		d.result.DeletedRows = &deletedrows.FileStatus{NotSaved: deletedrows.ByPlan}
 	default:
 		d.result.DeletedRows, err = d.options.DeletedRows.Recall(p.DeletedRows)
 	}

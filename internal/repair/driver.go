@@ -217,7 +217,7 @@ func (d *driver) findPlan(ctx context.Context) error {
 		}
 	}
 	if d.mode.planIsFixed || d.result.DoneBefore {
-		if err := d.recallReceipt(); err != nil {
+		if err := d.recallFileStatus(); err != nil {
 			return err
 		}
 	} else if err := d.makePlan(ctx); err != nil {

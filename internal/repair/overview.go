@@ -28,7 +28,7 @@ type Overview struct {
 	// Loss is the data that readers lose by a rewind; nil without one.
 	Loss *RewindEffect
 	// DeletedRows says where the rewind saves the rows that it deletes; nil if there are none.
-	DeletedRows *deletedrows.Receipt
+	DeletedRows *deletedrows.FileStatus
 	// Dirs are those of the stores; nil for a plan from reports.
 	Dirs []string
 	// EnoughSpace: all stores are known to have room for the repair, and for their new replicas.

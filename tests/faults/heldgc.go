@@ -14,11 +14,11 @@ import (
 
 // resumeAndCollect lets resume write the deleted-rows file, on a copy of the disks that has none.
 // As soon as TiKV has started, applications overwrite all its rows, and an hour later GC goes as
-// far as PD allows. The file must still be want. receipt is a match of printedReceipt, or nil.
-func (p *person) resumeAndCollect(want []byte, receipt []string) {
+// far as PD allows. The file must still be want. file is a match of printedRowsFile, or nil.
+func (p *person) resumeAndCollect(want []byte, file []string) {
 	mem, runs := clone(p.t, p.mem), p.runs
-	if receipt != nil {
-		must(p.t, mem.Remove(receipt[1]))
+	if file != nil {
+		must(p.t, mem.Remove(file[1]))
 	}
 	defer func() { p.runs = runs }()
 	started := p.life.now.Time().Add(3 * time.Hour)
@@ -33,7 +33,7 @@ func (p *person) resumeAndCollect(want []byte, receipt []string) {
 		}
 	}
 	s := p.runOn(mem, 0, slices.Concat([]string{"resume", "--yes", "--pd-url", pd.URL}, p.dirs()))
-	name := printedReceipt.FindStringSubmatch(s.stdout)
+	name := printedRowsFile.FindStringSubmatch(s.stdout)
 	switch {
 	case (s.status != 0 || unserved != nil || name == nil) &&
 		p.excuses(laterFileFails, !p.undamaged()):

@@ -177,7 +177,7 @@ func (p *person) judgeResult() {
 		}
 	}
 	v.judgeSummaries()
-	v.judgeReceipts()
+	v.judgeRowsFiles()
 	v.judgeDataLoss()
 	v.judgeChoice()
 	v.judgeOffers()

@@ -21,7 +21,7 @@ func (p *person) saveLater(end screen) (file []byte) {
 	mem, runs := clone(p.t, p.mem), p.runs
 	s := p.runOn(mem, 0, slices.Concat([]string{"deleted-rows", "-o", "/later.jsonl"}, p.dirs()))
 	p.runs = runs
-	name := printedReceipt.FindStringSubmatch(end.stdout)
+	name := printedRowsFile.FindStringSubmatch(end.stdout)
 	var immediate []byte
 	if name != nil {
 		immediate = store{p.t, p.mem, ""}.read(name[1])
@@ -63,6 +63,6 @@ func (p *person) saveLater(end screen) (file []byte) {
 // judgeLaterFile judges the file of a repair by files, which has written none itself.
 func (v *verdict) judgeLaterFile(file []byte, held rows, t mvcc.TS) {
 	if file != nil {
-		v.judgeReceipt(v.parseReceipt(file).rows, held, t)
+		v.judgeRowsFile(v.parseRowsFile(file).rows, held, t)
 	}
 }

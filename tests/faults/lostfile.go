@@ -15,7 +15,7 @@ var printedSaving = regexp.MustCompile(`tikv-repair (deleted-rows [^;\n]*)`)
 // person deletes, truncates or edits that file, and then types discard. It must refuse, and print a
 // command that writes the file again.
 func (t *tiredPerson) loseRowsFile(end screen) {
-	name := printedReceipt.FindStringSubmatch(end.stdout)
+	name := printedRowsFile.FindStringSubmatch(end.stdout)
 	if name == nil || t.seed%4 == 0 {
 		return
 	}
@@ -68,7 +68,7 @@ func (t *tiredPerson) judgeUnsavedRows(lost []byte) {
 		}
 		return
 	}
-	name := printedReceipt.FindStringSubmatch(again.stdout)
+	name := printedRowsFile.FindStringSubmatch(again.stdout)
 	if name == nil || !bytes.Equal(store{t.t, mem, ""}.read(name[1]), lost) {
 		t.find(onlyCopyLost, "the printed command does not write the lost file again")
 	} else if s := t.runOn(mem, 0, discard); s.status != 0 {

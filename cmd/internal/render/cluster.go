@@ -62,7 +62,7 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 		// The loss comes last, so that it is in sight at the question, and still above the result.
 		section := s.addLoss(p, loss, sum.Loss)
 		if !s.showsOnlyRefusal() {
-			addReceipt(section, p, sum.DeletedRows, sum.Dirs)
+			addRowsFile(section, p, sum.DeletedRows, sum.Dirs)
 			s.explainT(section, p)
 		}
 		s.addTransactions(p)

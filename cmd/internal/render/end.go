@@ -162,7 +162,7 @@ func (r CommandInfo) repeatLoss(d *term.Doc, res *repair.ClusterResult) {
 		d.Line("The data loss is as shown above. status repeats it.")
 	}
 	if loss.Deleted != nil {
-		addReceipt(section, res.Plan, res.DeletedRows, res.Dirs)
+		addRowsFile(section, res.Plan, res.DeletedRows, res.Dirs)
 	}
 	AddFollowUps(d, loss, res.Dirs)
 	d.Gap()

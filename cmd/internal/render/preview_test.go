@@ -168,7 +168,7 @@ func TestLongSavingNamesTheFlag(t *testing.T) {
 	} {
 		sum := disaster()
 		sum.Plan.Problems = nil
-		sum.DeletedRows = &deletedrows.Receipt{File: "/rows",
+		sum.DeletedRows = &deletedrows.FileStatus{File: "/rows",
 			Estimate: deletedrows.Estimate{Bytes: 18 << 30, Takes: takes}}
 		has(t, CommandInfo{}.Cluster(sum).String(), want...)
 	}

@@ -34,9 +34,9 @@ func describeRewound(p *plan.Plan, l *repair.RewindEffect) string {
 	return describeRewind(deleted)
 }
 
-// addReceipt says where the rows that a rewind deletes are saved, or why they are not. r may be
+// addRowsFile says where the rows that a rewind deletes are saved, or why they are not. r may be
 // nil. dirs are those of the stores, if they are known.
-func addReceipt(d *term.Doc, p *plan.Plan, r *deletedrows.Receipt, dirs []string) {
+func addRowsFile(d *term.Doc, p *plan.Plan, r *deletedrows.FileStatus, dirs []string) {
 	addRawWarning(d, p)
 	switch {
 	case r == nil:
@@ -178,7 +178,7 @@ func logicalCounts(l *repair.RewindEffect) *repair.Counts {
 const rewoundTablesShown = 10
 
 // addRewoundVersions adds the versions that a rewind deletes, by table and by time. The numbers are
-// without index entries, and so are those of the receipt.
+// without index entries, and so are those of the deleted-rows file.
 func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.RewindEffect) {
 	c, about := &deleted.Logical, ""
 	if deleted.Inexact {

@@ -27,8 +27,8 @@ type Options struct {
 // IsDemanded tells whether the operator has named a file. No rewind may then run without it.
 func (o Options) IsDemanded() bool { return o.File != "" && o.File != None }
 
-// Receipt says where the deleted rows are, or why they are not saved.
-type Receipt struct {
+// FileStatus says where the deleted rows are, or why they are not saved.
+type FileStatus struct {
 	// File is "" if NotSaved is set. Saved is false until the file is complete.
 	File     string `json:"file,omitempty"`
 	Saved    bool   `json:"saved"`
@@ -57,55 +57,55 @@ const (
 	Damaged Reason = "damaged"
 )
 
-// Failure returns the receipt of a file that could not be made.
-func Failure(err error) *Receipt { return &Receipt{NotSaved: Failed, Error: err.Error()} }
+// Failure returns the status of a file that could not be made.
+func Failure(err error) *FileStatus { return &FileStatus{NotSaved: Failed, Error: err.Error()} }
 
 // MaySave tells whether a rewind writes the file at once, at least if it deletes few rows.
 func (o Options) MaySave(isEncrypted bool) bool {
 	return o.IsDemanded() || o.FS != nil && o.File == "" && !isEncrypted
 }
 
-// FindObstacle returns the receipt of a rewind that writes no file; nil if it must write one.
-func (o Options) FindObstacle(c *Count, isEncrypted bool) *Receipt {
+// FindObstacle returns the status for a rewind that writes no file; nil if it must write one.
+func (o Options) FindObstacle(c *Count, isEncrypted bool) *FileStatus {
 	switch {
 	case o.File == None:
-		return &Receipt{NotSaved: Declined}
+		return &FileStatus{NotSaved: Declined}
 	case o.FS == nil:
-		return &Receipt{NotSaved: ByPlan}
+		return &FileStatus{NotSaved: ByPlan}
 	case o.IsDemanded():
 		return nil
 	case c.Damage != nil:
-		return &Receipt{NotSaved: Damaged, Error: c.Damage.Error()}
+		return &FileStatus{NotSaved: Damaged, Error: c.Damage.Error()}
 	case isEncrypted: // the file is not
-		return &Receipt{NotSaved: Encrypted}
+		return &FileStatus{NotSaved: Encrypted}
 	case c.Txns == nil || c.HasManyLongValues:
-		return &Receipt{NotSaved: TooLarge}
+		return &FileStatus{NotSaved: TooLarge}
 	}
 	return nil
 }
 
-// Recall returns the receipt of a rewind that an earlier run has begun. saved is the file of that
+// Recall returns the status for a rewind that an earlier run has begun. saved is the file of that
 // run, or "". It fails if the operator names another file: the stores may lack the rows by now.
-func (o Options) Recall(saved string) (*Receipt, error) {
+func (o Options) Recall(saved string) (*FileStatus, error) {
 	if o.IsDemanded() && o.File != saved {
 		return nil, &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: o.File,
 			Reason: "an earlier run has begun this rewind, with " + cmp.Or(saved, "no file"),
 			Advice: hint.Words("omit --deleted-rows; the command deleted-rows saves them later")}
 	}
 	if saved == "" {
-		return &Receipt{NotSaved: Continued}, nil
+		return &FileStatus{NotSaved: Continued}, nil
 	}
 	if o.FS != nil {
 		if _, err := o.FS.Stat(saved); err != nil {
-			return &Receipt{NotSaved: Missing,
+			return &FileStatus{NotSaved: Missing,
 				Error: "the first run wrote " + saved + ", which is not on this machine"}, nil
 		}
 	}
-	return &Receipt{File: saved, Saved: true}, nil
+	return &FileStatus{File: saved, Saved: true}, nil
 }
 
 // Why words NotSaved.
-func (r *Receipt) Why() string {
+func (r *FileStatus) Why() string {
 	switch r.NotSaved {
 	case Declined:
 		return "the command has --deleted-rows none"
@@ -123,6 +123,6 @@ func (r *Receipt) Why() string {
 }
 
 // IsLater tells whether the operator should get the file from the command deleted-rows.
-func (r *Receipt) IsLater() bool {
+func (r *FileStatus) IsLater() bool {
 	return r.NotSaved != "" && r.NotSaved != Declined && r.NotSaved != Damaged
 }

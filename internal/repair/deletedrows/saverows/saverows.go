@@ -242,7 +242,7 @@ func (s *saver) write(ctx context.Context) (err error) {
 	}
 	isEncrypted := func(u *undoFiles) bool { return u.IsEncrypted }
 	if s.IsUnasked && slices.ContainsFunc(s.files, isEncrypted) {
-		return errors.New((&deletedrows.Receipt{NotSaved: deletedrows.Encrypted}).Why())
+		return errors.New((&deletedrows.FileStatus{NotSaved: deletedrows.Encrypted}).Why())
 	} else if err := r.Err(); s.IsUnasked && err != nil {
 		return errors.New(errs.Reason(err))
 	}

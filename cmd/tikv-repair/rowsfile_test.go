@@ -32,7 +32,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
-// savedVersion is a line of a receipt.
+// savedVersion is a line of a deleted-rows file.
 type savedVersion struct {
 	CommitTS                  mvcc.TS `json:"commit_ts"`
 	Transaction               mvcc.TS
@@ -44,7 +44,7 @@ type savedVersion struct {
 	Partial                   bool
 }
 
-func (s *site) readReceipt(path string) (all []savedVersion) {
+func (s *site) readRowsFile(path string) (all []savedVersion) {
 	for line := range bytes.Lines(s.file(path)) {
 		var v savedVersion
 		if err := json.Unmarshal(line, &v); err != nil {
@@ -59,7 +59,7 @@ func (s *site) readReceipt(path string) (all []savedVersion) {
 type withDataLoss struct {
 	Plan        *plan.Plan
 	Loss        *repair.RewindEffect
-	DeletedRows deletedrows.Receipt `json:"deleted_rows"`
+	DeletedRows deletedrows.FileStatus `json:"deleted_rows"`
 }
 
 func (s *site) runRewind(line string) (p withDataLoss) {
@@ -85,9 +85,9 @@ func (s *site) dumpRows() map[string]string {
 	return rows
 }
 
-// The rows after a rewind, and its receipt, give the rows of a repair without the rewind. The data
-// loss has the numbers of that file.
-func TestReceiptMakesUpForTheRewind(t *testing.T) {
+// The rows after a rewind, and its deleted-rows file, give the rows of a repair without the rewind.
+// The data loss has the numbers of that file.
+func TestRowsFileMakesUpForTheRewind(t *testing.T) {
 	const consistent = "consistent"
 	rewinds := map[string]string{"wide-lost2-sudden-1": consistent,
 		"wide-lost3-both-lag-3": consistent, "juicefs-catching-up": consistent,
@@ -113,7 +113,7 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 				t.Errorf("the preview has %d rows of %d, the dumps %d of %d", left, now, len(rows),
 					len(want))
 			}
-			saved := s.readReceipt(res.DeletedRows.File)
+			saved := s.readRowsFile(res.DeletedRows.File)
 			for _, v := range slices.Backward(saved) {
 				compareLine(t, v, rows, partial)
 				rows[v.Key] = v.Value
@@ -125,7 +125,7 @@ func TestReceiptMakesUpForTheRewind(t *testing.T) {
 				}
 			}
 			if !maps.Equal(rows, want) {
-				t.Errorf("%d rows with the receipt differ from the %d without a rewind", len(rows),
+				t.Errorf("%d rows with the file differ from the %d without a rewind", len(rows),
 					len(want))
 			}
 			compareDataLoss(t, res, saved)
@@ -151,7 +151,8 @@ func compareLine(t *testing.T, v savedVersion, rows map[string]string,
 	}
 }
 
-// compareDataLoss demands that a data loss is exact, and counts the versions of its receipt.
+// compareDataLoss demands that a data loss is exact, and counts the versions of its deleted-rows
+// file.
 func compareDataLoss(t *testing.T, res withDataLoss, saved []savedVersion) {
 	lines, keys, txns := map[int64]int64{}, map[string]bool{}, map[mvcc.TS]bool{}
 	for _, v := range saved {
@@ -166,7 +167,7 @@ func compareDataLoss(t *testing.T, res withDataLoss, saved []savedVersion) {
 	onlyInIndexes := p.Commits - int64(len(txns))
 	if len(lines) > 0 || p.Estimated || p.RowsEstimated || int(p.Rows) != len(keys) ||
 		onlyInIndexes < 0 || onlyInIndexes > res.Loss.Logical.Versions-int64(len(saved)) {
-		t.Errorf("the data loss is %+v; the receipt has %d rows, %d commits, and more lines in %v",
+		t.Errorf("the data loss is %+v; the file has %d rows, %d commits, and more lines in %v",
 			p, len(keys), len(txns), lines)
 	}
 }
@@ -204,15 +205,15 @@ func smallRewind(t *testing.T, name string) (*site, string) {
 	return newSite(t, name), fmt.Sprint("reset --safe-point 1 --to-ts ", fixtures.Facts(t, name).T2)
 }
 
-func (s *site) listReceipts() []string {
+func (s *site) listRowsFiles() []string {
 	return slices.DeleteFunc(must(s.mem.List("/")),
 		func(name string) bool { return !strings.Contains(name, ".jsonl") })
 }
 
-func TestReceiptReplacesNoFile(t *testing.T) {
+func TestRowsFileReplacesNoFile(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	first := s.runRewind(reset + " --dry-run").DeletedRows
-	if first.Saved || len(s.listReceipts()) > 0 {
+	if first.Saved || len(s.listRowsFiles()) > 0 {
 		t.Fatalf("a dry run has saved %+v", first)
 	}
 	if err := fsys.WriteOutputBytes(memfs.New(s.mem), first.File, []byte("mine")); err != nil {
@@ -234,12 +235,12 @@ func TestReceiptReplacesNoFile(t *testing.T) {
 	again := s.runRewind(reset + " --deleted-rows " + second.File).DeletedRows
 	s.run(0, "discard --yes", s.dirs...)
 	if !second.Saved || again != second || string(s.file(first.File)) != "mine" ||
-		len(s.readReceipt(second.File)) == 0 || len(s.listReceipts()) != 3 {
-		t.Errorf("%+v, then %+v, in %v", second, again, s.listReceipts())
+		len(s.readRowsFile(second.File)) == 0 || len(s.listRowsFiles()) != 3 {
+		t.Errorf("%+v, then %+v, in %v", second, again, s.listRowsFiles())
 	}
 }
 
-func TestReceiptIsPrivateAndOutsideOfTheStore(t *testing.T) {
+func TestRowsFileIsPrivateAndOutsideOfTheStore(t *testing.T) {
 	store, home := filepath.Join(fixtures.Dir(t, "single-default"), "data"), t.TempDir()
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(filepath.Join(store, "snap"), link); err != nil {
@@ -257,7 +258,7 @@ func TestReceiptIsPrivateAndOutsideOfTheStore(t *testing.T) {
 }
 
 // Wherever the power fails, the same command leaves one complete file, and names it.
-func TestReceiptSurvivesAPowerCut(t *testing.T) {
+func TestRowsFileSurvivesAPowerCut(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	reset += " --threads 1"
 	s.mem = fixtures.CrashMem(t, "single-default")
@@ -278,13 +279,13 @@ func TestReceiptSurvivesAPowerCut(t *testing.T) {
 	for i, mem := range cuts {
 		s.mem = mem
 		if got := s.runRewind(reset).DeletedRows; got != want ||
-			!bytes.Equal(s.file(want.File), content) || len(s.listReceipts()) != 1 {
-			t.Fatalf("cut %d of %d: %+v in %v", i, len(cuts), got, s.listReceipts())
+			!bytes.Equal(s.file(want.File), content) || len(s.listRowsFiles()) != 1 {
+			t.Fatalf("cut %d of %d: %+v in %v", i, len(cuts), got, s.listRowsFiles())
 		}
 	}
 }
 
-func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
+func TestRepeatedRewindClaimsNoAbsentRowsFile(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	first := s.runRewind(reset).DeletedRows
 	_, said := s.run(16, reset+" --yes --deleted-rows /other.jsonl", s.dirs...)
@@ -299,7 +300,7 @@ func TestRepeatedRewindClaimsNoAbsentReceipt(t *testing.T) {
 	}
 }
 
-func TestDamageAdvisesNoReceipt(t *testing.T) {
+func TestDamageAdvisesNoRowsFile(t *testing.T) {
 	options := deletedrows.Options{FS: memfs.New(vfs.NewMem())}
 	for _, encrypted := range []bool{false, true} {
 		got := options.FindObstacle(&deletedrows.Count{Damage: errs.ErrCorrupt}, encrypted)
@@ -309,7 +310,7 @@ func TestDamageAdvisesNoReceipt(t *testing.T) {
 	}
 }
 
-func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
+func TestOnlyANamedRowsFileStopsARepair(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	s.inject = func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, ".jsonl") {
@@ -323,8 +324,8 @@ func TestOnlyANamedReceiptStopsARepair(t *testing.T) {
 	for _, run := range []string{"first", "second"} {
 		out, _ := s.run(0, reset+" --yes", s.dirs...)
 		result := out[strings.LastIndex(out, "Data loss\n"):]
-		if !strings.Contains(result, "deleted-rows /data") || len(s.listReceipts()) > 0 {
-			t.Errorf("the %s run leaves %v:\n%s", run, s.listReceipts(), out)
+		if !strings.Contains(result, "deleted-rows /data") || len(s.listRowsFiles()) > 0 {
+			t.Errorf("the %s run leaves %v:\n%s", run, s.listRowsFiles(), out)
 		}
 	}
 }
@@ -346,7 +347,7 @@ func (s *site) addNewerRows(rows, size int, after time.Duration) {
 	}
 }
 
-func TestRewindsWithoutADefaultReceipt(t *testing.T) {
+func TestRewindsWithoutADefaultRowsFile(t *testing.T) {
 	fixtures.Long(t)
 	for _, c := range []struct {
 		fixture, flags string
@@ -366,12 +367,12 @@ func TestRewindsWithoutADefaultReceipt(t *testing.T) {
 			s.addNewerRows(c.rows, 1, time.Second)
 		}
 		out, _ := s.run(0, reset+" --yes"+c.flags, s.dirs...)
-		if strings.Count(out, c.want) != 2 || len(s.listReceipts()) > 0 {
-			t.Errorf("%+v leaves %v:\n%s", c, s.listReceipts(), out)
+		if strings.Count(out, c.want) != 2 || len(s.listRowsFiles()) > 0 {
+			t.Errorf("%+v leaves %v:\n%s", c, s.listRowsFiles(), out)
 		}
 		s.run(0, "undo --yes", s.dirs...)
 		res := s.runRewind(reset + " --deleted-rows /rows.jsonl")
-		compareDataLoss(t, res, s.readReceipt("/rows.jsonl"))
+		compareDataLoss(t, res, s.readRowsFile("/rows.jsonl"))
 	}
 }
 
@@ -381,11 +382,11 @@ func TestSmallRewindSavesRowsOfAnySize(t *testing.T) {
 		s, reset := smallRewind(t, "single-default")
 		s.addNewerRows(rows, size, time.Second)
 		res := s.runRewind(reset + " --force=most-rows-lost")
-		compareDataLoss(t, res, s.readReceipt(res.DeletedRows.File))
+		compareDataLoss(t, res, s.readRowsFile(res.DeletedRows.File))
 	}
 }
 
-func TestLaterCommandsNameTheReceipt(t *testing.T) {
+func TestLaterCommandsNameTheRowsFile(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	file := s.runRewind(partialShop).DeletedRows.File
 	if steps, _ := s.run(0, "inspect --pd-steps /pd", s.dirs...); !strings.Contains(steps, file) {
@@ -414,7 +415,7 @@ func TestRevertedSchemaChanges(t *testing.T) {
 
 // A pessimistic transaction that began first can commit last. Its long value is then stored after
 // that of the older version.
-func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
+func TestRowsFileOfCommitsInAnotherOrder(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	end, key := mvcc.TS(s.facts.End), []byte("k")
 	var records []report.Record
@@ -428,7 +429,7 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 	if err := many.Put(memfs.New(s.mem), s.dirs[0], records...); err != nil {
 		t.Fatal(err)
 	}
-	saved := slices.DeleteFunc(s.readReceipt(s.runRewind(reset).DeletedRows.File),
+	saved := slices.DeleteFunc(s.readRowsFile(s.runRewind(reset).DeletedRows.File),
 		func(v savedVersion) bool { return v.Key != "6B" })
 	if len(saved) != 2 || saved[0].Value != "00" || saved[1].Value != "01" {
 		t.Errorf("%+v", saved)
@@ -436,8 +437,8 @@ func TestReceiptOfCommitsInAnotherOrder(t *testing.T) {
 }
 
 // In each of these outages, the simulator has found a wrong count of deleted commits, loss
-// statement or receipt.
-func TestSeedsOfReceipts(t *testing.T) {
+// statement or deleted-rows file.
+func TestSeedsOfRowsFiles(t *testing.T) {
 	for name, seed := range map[string]string{
 		"one damaged raft state prevents the file":  "young:8810234",
 		"only the price names a table":              "young:8810984/1,2,3,4",

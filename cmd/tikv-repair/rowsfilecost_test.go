@@ -21,7 +21,7 @@ import (
 )
 
 // The size of the file decides its time. A Delete has no value, but its line has the deleted row.
-func TestReceiptIsEstimated(t *testing.T) {
+func TestRowsFileIsEstimated(t *testing.T) {
 	const end = mvcc.TS(1 << 59) // after all commits of the fixtures
 	deletions := twoVersionsEach(500, end)
 	for i := 1; i < len(deletions); i += 2 {
@@ -81,7 +81,7 @@ func TestSavingShowsItsProgress(t *testing.T) {
 		"--force=most-rows-lost", "--deleted-rows=/rows.jsonl", s.dirs[0])); status != 0 {
 		t.Fatalf("status %d\n%s", status, &talk)
 	}
-	lines, underWay := len(s.readReceipt("/rows.jsonl")), 0
+	lines, underWay := len(s.readRowsFile("/rows.jsonl")), 0
 	for line := range strings.Lines(talk.String()) {
 		var sign struct {
 			Phase       string

@@ -16,9 +16,9 @@ import (
 
 // The survivor of the accounts lags. TiDB first shows which transfers the survivors have, after a
 // repair that keeps all commits. After the advised rewind, each of them must be in the cluster or
-// in the receipt, and the receipt must be enough to insert it again. A sequence must not repeat a
-// number.
-func TestSQLReceipt(t *testing.T) {
+// in the deleted-rows file, and that file must be enough to insert it again. A sequence must not
+// repeat a number.
+func TestSQLRowsFile(t *testing.T) {
 	c := newTiDB(t, twoSurvivors, 1000)
 	c.exec("CREATE SEQUENCE test.invoices NOCACHE")
 	c.rowsApart("bank", "accounts")
@@ -51,9 +51,9 @@ func TestSQLReceipt(t *testing.T) {
 		for _, rule := range c.unbalanced(p.ToTS.Time()) {
 			c.Error("reenter has entered a partial transfer:", rule)
 		}
-		receipt, err := os.ReadFile(p.DeletedRows)
+		file, err := os.ReadFile(p.DeletedRows)
 		check(c.T, err)
-		for text := range bytes.Lines(receipt) {
+		for text := range bytes.Lines(file) {
 			var line struct {
 				Table string
 				Row   struct{ ID, Account, Version any }
@@ -68,7 +68,7 @@ func TestSQLReceipt(t *testing.T) {
 		c.Logf("%d transfers were acknowledged, and the survivors had %d. The cluster has %d, "+
 			"and the receipt %d", len(outage.ledger), len(survived), kept, len(all)-kept)
 		if kept == len(all) || !slices.Equal(all, survived) {
-			c.Error("the cluster and the receipt do not add up to the transfers of the survivors")
+			c.Error("the cluster and the file do not add up to the transfers of the survivors")
 		}
 	})
 }

@@ -16,12 +16,12 @@ import (
 
 // This file compares what a rewind says that it deletes with what the model has lost.
 //
-// The receipt must have each version after T that a given disk holds for certain, and no version
-// that was never committed. Between the two are the versions in damaged files and in entries that
-// no survivor knows to be committed. The printed data loss must match the receipt.
+// The deleted-rows file must have each version after T that a given disk holds for certain, and no
+// version that was never committed. Between the two are the versions in damaged files and in
+// entries that no survivor knows to be committed. The printed data loss must match the file.
 
 const (
-	wrongReceipt  findingKind = "the receipt is wrong"
+	wrongRowsFile findingKind = "the deleted-rows file is wrong"
 	wrongDataLoss findingKind = "the data loss is wrong"
 )
 
@@ -29,18 +29,18 @@ var (
 	printedDataLoss = regexp.MustCompile(
 		`(?m)^  deleted +` +
 			`(about )?([\d,]+) commits? with (about )?([\d,]+) (rows? of your tables|row|index)`)
-	printedReceipt = regexp.MustCompile(`The deleted rows are saved in (\S+)`)
+	printedRowsFile = regexp.MustCompile(`The deleted rows are saved in (\S+)`)
 )
 
-// receipt is the content of a file of deleted rows.
-type receipt struct {
+// rowsFile is the content of a deleted-rows file.
+type rowsFile struct {
 	rows
 	// ofUsers are the rows in tables that have a name outside of the database mysql.
 	ofUsers map[string]bool
 }
 
-// judgeReceipts judges the data loss and the receipt of each rewind.
-func (v *verdict) judgeReceipts() {
+// judgeRowsFiles judges the data loss and the deleted-rows file of each rewind.
+func (v *verdict) judgeRowsFiles() {
 	if v.at == mvcc.MaxTS {
 		return
 	}
@@ -58,8 +58,8 @@ func (v *verdict) judgeReceipts() {
 			v.judgeLaterFile(r.laterFile, held, t)
 			continue
 		}
-		saved := v.readReceipt(r.end)
-		v.judgeReceipt(saved.rows, held, t)
+		saved := v.readRowsFile(r.end)
+		v.judgeRowsFile(saved.rows, held, t)
 		v.judgePrinted(r.end, saved, held, t)
 	}
 }
@@ -112,17 +112,17 @@ func (v *verdict) wasCommitted(row string, x version) bool {
 		v.life.undecided[prewrite{row, x.start}]
 }
 
-// readReceipt reads the file that a screen names. It is empty if the screen names none.
-func (v *verdict) readReceipt(s screen) receipt {
-	name := printedReceipt.FindStringSubmatch(s.stdout)
+// readRowsFile reads the file that a screen names. It is empty if the screen names none.
+func (v *verdict) readRowsFile(s screen) rowsFile {
+	name := printedRowsFile.FindStringSubmatch(s.stdout)
 	if name == nil {
-		return v.parseReceipt(nil)
+		return v.parseRowsFile(nil)
 	}
-	return v.parseReceipt(store{v.t, v.mem, ""}.read(name[1]))
+	return v.parseRowsFile(store{v.t, v.mem, ""}.read(name[1]))
 }
 
-func (v *verdict) parseReceipt(file []byte) receipt {
-	r := receipt{rows{}, map[string]bool{}}
+func (v *verdict) parseRowsFile(file []byte) rowsFile {
+	r := rowsFile{rows{}, map[string]bool{}}
 	for text := range bytes.Lines(file) {
 		var line struct {
 			CommitTS                  mvcc.TS `json:"commit_ts"`
@@ -158,10 +158,10 @@ func (v *verdict) judgeBefore(row string, commit mvcc.TS, saved string) {
 		v.excusesSaved(row, truth) || v.excuses(undecidedWrite, v.life.hasUndecided(row)) {
 		return
 	}
-	v.find(wrongReceipt, "%s was %s before %d, not %s", describeRow(row), truth, commit, saved)
+	v.find(wrongRowsFile, "%s was %s before %d, not %s", describeRow(row), truth, commit, saved)
 }
 
-// excusesSaved tells whether a receipt may lack the value of a true version.
+// excusesSaved tells whether a deleted-rows file may lack the value of a true version.
 func (v *verdict) excusesSaved(row string, truth version) bool {
 	return v.excuses(savedGarbage, v.life.isGarbage(row, truth)) ||
 		v.excuses(savedDamage, !v.undamaged())
@@ -175,8 +175,8 @@ func (l *life) hasUndecided(row string) bool {
 
 func isIndexEntry(row string) bool { return describeRow(row).Kind == mvcc.KeyIndex }
 
-// judgeReceipt demands that the saved versions are true ones, and include the held ones.
-func (v *verdict) judgeReceipt(saved, held rows, t mvcc.TS) {
+// judgeRowsFile demands that the saved versions are true ones, and include the held ones.
+func (v *verdict) judgeRowsFile(saved, held rows, t mvcc.TS) {
 	for _, row := range keysOf(saved, held) {
 		for i, x := range saved[row] {
 			truth := v.life.history.at(row, x.commit)
@@ -185,25 +185,25 @@ func (v *verdict) judgeReceipt(saved, held rows, t mvcc.TS) {
 				(truth.commit != x.commit || v.countVotes(row, x) >= len(v.holders(row, truth)))
 			switch {
 			case x.commit <= t, isIndexEntry(row), i > 0 && saved[row][i-1].commit == x.commit:
-				v.find(wrongReceipt, "%s: %s does not belong there", describeRow(row), x)
+				v.find(wrongRowsFile, "%s: %s does not belong there", describeRow(row), x)
 			case v.wasCommitted(row, x):
 			case x.broken && truth.commit == x.commit && v.excusesSaved(row, truth):
 			case !v.excuses(savedDamage, looksTrue):
-				v.find(wrongReceipt, "%s: %s was never committed", describeRow(row), x)
+				v.find(wrongRowsFile, "%s: %s was never committed", describeRow(row), x)
 			}
 		}
 		for _, x := range held[row] {
 			got := saved.at(row, x.commit)
 			if !isIndexEntry(row) && (got.commit != x.commit || got.broken) {
-				v.find(wrongReceipt, "%s (%X): %s is missing", describeRow(row), row, x)
+				v.find(wrongRowsFile, "%s (%X): %s is missing", describeRow(row), row, x)
 			}
 		}
 	}
 }
 
-// judgePrinted compares the data loss of the preview and of the result with the receipt. That lacks
-// the transactions which have only index entries left, so the model bounds their number.
-func (v *verdict) judgePrinted(s screen, saved receipt, held rows, t mvcc.TS) {
+// judgePrinted compares the data loss of the preview and of the result with the deleted-rows file.
+// That lacks the transactions which have only index entries left, so the model bounds their number.
+func (v *verdict) judgePrinted(s screen, saved rowsFile, held rows, t mvcc.TS) {
 	losses := printedDataLoss.FindAllStringSubmatch(s.stdout, -1)
 	least, most := transactionsOf(t, saved.rows, held), transactionsOf(t, saved.rows, held)
 	for row, versions := range v.life.history {
