@@ -88,8 +88,8 @@ type EncryptionConfig struct {
 	PreviousKeyPath string
 }
 
-// LoadConfig reads last_tikv.toml of dir. If a repair has moved the file into its backup, it reads
-// that one. The result is nil if there is no file, or if the file is damaged.
+// LoadConfig reads last_tikv.toml of dir. If a repair has moved the file into its undo files, it
+// reads that one. The result is nil if there is no file, or if the file is damaged.
 // Both are no errors, because the tool uses the file only for hints.
 func LoadConfig(fs fsys.FS, dir string) (*Config, error) {
 	c, _, _, err := loadConfig(fs, dir)
@@ -104,10 +104,10 @@ func loadConfig(fs fsys.FS, dir string) (c *Config, warnings []string, damage, e
 	if err != nil {
 		return nil, nil, nil, err
 	}
-	// If the file is missing, a repair may have moved it into its backup.
-	fromBackup := !ok
-	if fromBackup {
-		name, err = findConfigInBackups(fs, dir)
+	// If the file is missing, a repair may have moved it into its undo files.
+	fromUndoFiles := !ok
+	if fromUndoFiles {
+		name, err = findConfigInUndoFiles(fs, dir)
 		if err != nil || name == "" {
 			return nil, nil, nil, err
 		}
@@ -130,7 +130,7 @@ func loadConfig(fs fsys.FS, dir string) (c *Config, warnings []string, damage, e
 		return c, append(warnings, c.Warnings...), nil, nil
 	case errors.Is(damage, errs.ErrUsage): // above a limit of ours; TiKV may accept the file
 		return nil, nil, nil, damage
-	case fromBackup:
+	case fromUndoFiles:
 		return nil, warnings, nil, nil // the repair moved it because of its damage
 	}
 	warnings = append(warnings, fmt.Sprintf("%s does not parse and is ignored: %s", name,

@@ -26,8 +26,8 @@ const fenceLine = "tikv-repair plan: "
 // file.
 const fenceTemp = PanicMark + ".tikv-repair.tmp"
 
-// backupRoot is the directory of all backups in a data directory.
-const backupRoot = "tikv-repair"
+// undoRoot is the directory of all undo files in a data directory.
+const undoRoot = "tikv-repair"
 
 // Fence is the content of an existing panic_mark_file.
 type Fence struct {
@@ -68,14 +68,14 @@ func (o editOrder) isAfter(p editOrder) bool {
 	return cmp.Or(cmp.Compare(o.Sequence, p.Sequence), cmp.Compare(o.Started, p.Started)) > 0
 }
 
-// guessZeroedFencePlan returns the plan id for a panic_mark_file that has only NUL bytes;
-// "" if no repair has a backup. A copy of a failing disk has zeros for unreadable blocks. TiKV's
-// own file is empty, so such a file was a fence.
+// guessZeroedFencePlan returns the plan id for a panic_mark_file that has only NUL bytes; "" if no
+// repair has undo files. A copy of a failing disk has zeros for unreadable blocks. TiKV's own file
+// is empty, so such a file was a fence.
 //
 // It prefers the repairs whose fence has this size. Among equals it takes the newest, because no
 // repair begins while the store has the fence of another.
 func guessZeroedFencePlan(fs fsys.FS, dir string, size int) (id string) {
-	root := fs.PathJoin(dir, backupRoot)
+	root := fs.PathJoin(dir, undoRoot)
 	names, err := fs.List(root)
 	if err != nil {
 		return ""

@@ -253,8 +253,8 @@ func (l *Layout) MovedWarning() string {
 // StaleConfig tells whether the store has a last_tikv.toml that names another data directory. TiKV
 // does not start then.
 //
-// MovedFrom alone does not show that. After the command clean has moved the file into a backup,
-// Config and MovedFrom come from the backup, which TiKV does not read.
+// MovedFrom alone does not show that. After the command clean has moved the file into undo files,
+// Config and MovedFrom come from the undo files, which TiKV does not read.
 func (l *Layout) StaleConfig() bool {
 	return l.MovedFrom != "" && l.Config.Path == filepath.Join(l.Dir, LastConfig)
 }

@@ -93,7 +93,7 @@ func (s *linkSearch) searchPart(fs fsys.FS, dir string) error {
 	hasLaterRewrite := false
 	for _, name := range slices.Backward(names) {
 		path, isRewrite := fs.PathJoin(dir, name), strings.HasSuffix(name, ".rewrite")
-		if name == backupRoot || strings.HasPrefix(name, backupRoot+"-") {
+		if name == undoRoot || strings.HasPrefix(name, undoRoot+"-") {
 			s.undoDirs = append(s.undoDirs, path)
 		}
 		if isImmutable(name) || !writtenInPlace.MatchString(name) || isRewrite && hasLaterRewrite {

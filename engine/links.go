@@ -55,7 +55,7 @@ func (d *discovery) findSharedLinks() error {
 	// them needs no warning of its own.
 	homes := []string{home}
 	for _, part := range []string{l.KVDir, l.KVWALDir, l.TitanDir, l.RaftDir, l.RaftWALDir,
-		l.SpillDir, l.SnapDir, l.ImportDir, d.join(l.Dir, backupRoot)} {
+		l.SpillDir, l.SnapDir, l.ImportDir, d.join(l.Dir, undoRoot)} {
 		if slices.Contains(skip, part) || !d.isInside(part) || !isDir(d.fs, part) {
 			continue
 		}

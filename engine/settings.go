@@ -47,10 +47,10 @@ func flatten(prefix string, v any, out map[string]string) {
 	}
 }
 
-// findConfigInBackups returns the newest last_tikv.toml that a repair has moved into its backup, or
-// "". Without the file, nothing else in the store names a raft directory outside of it.
-func findConfigInBackups(fs fsys.FS, dir string) (string, error) {
-	root := fs.PathJoin(dir, backupRoot)
+// findConfigInUndoFiles returns the newest last_tikv.toml that a repair has moved into its undo
+// files, or "". Without the file, nothing else in the store names a raft directory outside of it.
+func findConfigInUndoFiles(fs fsys.FS, dir string) (string, error) {
+	root := fs.PathJoin(dir, undoRoot)
 	plans, err := list(fs, root)
 	if err != nil {
 		return "", err
@@ -67,8 +67,8 @@ func findConfigInBackups(fs fsys.FS, dir string) (string, error) {
 		var j struct {
 			editOrder
 			Saved []struct {
-				Path   string `json:"path"`
-				Backup string `json:"backup"`
+				Path     string `json:"path"`
+				UndoPath string `json:"backup"`
 			} `json:"saved"`
 			Moved []string `json:"moved"`
 		}
@@ -81,7 +81,7 @@ func findConfigInBackups(fs fsys.FS, dir string) (string, error) {
 		}
 		for _, s := range j.Saved {
 			if s.Path == LastConfig {
-				best, bestAt = s.Backup, j.editOrder
+				best, bestAt = s.UndoPath, j.editOrder
 				if !strings.HasPrefix(best, "/") {
 					best = fs.PathJoin(dir, best)
 				}

@@ -50,15 +50,15 @@ dir = ""
 	}
 }
 
-// A store whose raft log lies outside is found without last_tikv.toml as long as a backup has it;
-// of several backups the newest counts.
+// A store whose raft log lies outside is found without last_tikv.toml as long as undo files have
+// it; of several repairs the newest counts.
 func TestSetAsideConfigStillNamesPaths(t *testing.T) {
 	outside := store.with(tree{"/s/" + raftlog: "-", "/s/raft-engine/LOCK": "-",
 		"/raft/0000000000000001.raftlog": "", "/s/last_tikv.toml": "-"})
 	if _, err := discover(t, outside, "/s", engine.Overrides{}); !errors.Is(err, errs.ErrCorrupt) {
-		t.Errorf("without a backup: %v", err)
+		t.Errorf("without the undo directory: %v", err)
 	}
-	backup := func(id, started, moved, dir string) tree {
+	undoDir := func(id, started, moved, dir string) tree {
 		return tree{
 			"/s/tikv-repair/" + id + "/files/last_tikv.toml": strings.ReplaceAll(toml("/s", ""),
 				"/s/raft-engine", dir),
@@ -67,9 +67,9 @@ func TestSetAsideConfigStillNamesPaths(t *testing.T) {
 				`/files/last_tikv.toml"}], "moved": ["` + moved + `"]}`,
 		}
 	}
-	with := outside.with(backup("clean-1", "2026-01-03T00:00:00Z", "last_tikv.toml", "/raft")).
-		with(backup("clean-2", "2026-01-02T00:00:00Z", "last_tikv.toml", "/other")).
-		with(backup("reset-3", "2026-01-04T00:00:00Z", "import/x.sst", "/other")).
+	with := outside.with(undoDir("clean-1", "2026-01-03T00:00:00Z", "last_tikv.toml", "/raft")).
+		with(undoDir("clean-2", "2026-01-02T00:00:00Z", "last_tikv.toml", "/other")).
+		with(undoDir("reset-3", "2026-01-04T00:00:00Z", "import/x.sst", "/other")).
 		with(tree{"/s/tikv-repair/torn/journal.json": "{", "/s/tikv-repair/empty/plan.json": "{}"})
 	l, err := discover(t, with, "/s", engine.Overrides{})
 	if err != nil || l.RaftDir != "/raft" || !slices.ContainsFunc(l.Warnings, func(w string) bool {
@@ -77,7 +77,7 @@ func TestSetAsideConfigStillNamesPaths(t *testing.T) {
 	}) {
 		t.Fatalf("%+v, %v", l, err)
 	}
-	// The file in its place comes before every backup.
+	// The file in its place comes before all undo files.
 	l, err = discover(t, with.with(tree{"/s/last_tikv.toml": toml("/s", ""), "/s/" + raftlog: ""}),
 		"/s", engine.Overrides{})
 	if err != nil || l.RaftDir != "/s/raft-engine" {

@@ -116,7 +116,7 @@ func (s *Store) PossibleIDs() (ids []uint64, err error) {
 }
 
 // recoverLostIdent sets s.Ident if its record is lost. It tries the ids that the caller has given,
-// then the backups of earlier repairs, and then TiKV's log. It is no error if none fits.
+// then the undo files of earlier repairs, and then TiKV's log. It is no error if none fits.
 //
 // A store id fits if it has a peer in every live region of this store. Without a live region,
 // nothing can confirm an id, and only the caller's ids are accepted.
@@ -135,7 +135,7 @@ func (s *Store) recoverLostIdent() error {
 		return s.Identify(raftstate.StoreIdent{ClusterID: o.ClusterID, StoreID: o.StoreID,
 			APIVersion: s.Ident.APIVersion})
 	}
-	for _, recall := range []func() (raftstate.StoreIdent, string, error){s.identOfBackup,
+	for _, recall := range []func() (raftstate.StoreIdent, string, error){s.identOfUndoFiles,
 		s.identOfLog} {
 		id, from, err := recall()
 		if err != nil {
@@ -158,8 +158,8 @@ func (s *Store) recoverLostIdent() error {
 	return nil
 }
 
-// identOfBackup returns the identity in the newest record of a repair that can be read.
-func (s *Store) identOfBackup() (id raftstate.StoreIdent, from string, err error) {
+// identOfUndoFiles returns the identity in the newest record of a repair that can be read.
+func (s *Store) identOfUndoFiles() (id raftstate.StoreIdent, from string, err error) {
 	txs, err := journal.List(s.FS, s.Layout.Dir)
 	if err != nil && !errs.Unreadable(err) {
 		return id, "", err
@@ -174,7 +174,7 @@ func (s *Store) identOfBackup() (id raftstate.StoreIdent, from string, err error
 		}
 		if r.ClusterID != 0 && r.StoreID != 0 {
 			return raftstate.StoreIdent{ClusterID: r.ClusterID, StoreID: r.StoreID},
-				"the undo files in " + tx.Backup(), nil
+				"the undo files in " + tx.UndoDir(), nil
 		}
 	}
 	return id, "", nil

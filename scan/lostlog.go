@@ -121,7 +121,7 @@ func (s *Store) noteSequenceGap(logs []*wal.LogReport) bool {
 	return false
 }
 
-// wasRepaired tells whether the data directory has a backup or a mark of a repair.
+// wasRepaired tells whether the data directory has undo files or a mark of a repair.
 func (s *Store) wasRepaired() (bool, error) {
 	names, err := s.FS.List(s.Layout.Dir)
 	return slices.ContainsFunc(names, func(name string) bool {

@@ -16,7 +16,7 @@ import (
 // The command mend repairs the damaged files of one store. If a replica has lost records, mend
 // either deletes the replica, or keeps it "with gaps". Afterwards the files look intact. But later
 // commands must know that a kept replica may be worse than the other replicas of its region. This
-// file reads that knowledge from the backups of the store's repairs.
+// file reads that knowledge from the undo files of the store's repairs.
 
 // Mended describes the replicas that earlier runs of mend have deleted, or have kept with gaps.
 type Mended struct {
@@ -71,7 +71,7 @@ func (s *Store) Mended(repairs []*journal.Tx) (Mended, error) {
 	return m, nil
 }
 
-// addMend updates all fields of m from the result that a mend has stored in its backup.
+// addMend updates all fields of m from the result that a mend has stored in its undo files.
 func (m *Mended) addMend(s *Store, tx *journal.Tx) error {
 	var result struct {
 		Kept    bool                       `json:"kept_with_gaps"`

@@ -13,8 +13,8 @@ import (
 // A rewind deletes versions from the data, but old raft log entries may still contain them. A later
 // run must not take these versions for lost writes, so it needs to know the earlier rewinds.
 //
-// The backup of a repair records its rewind. Before the backup is deleted, MarkRewind saves the two
-// timestamps in the name of an empty marker file.
+// The undo files of a repair record its rewind. Before the undo files are deleted, MarkRewind saves
+// the two timestamps in the name of an empty marker file.
 
 // Rewind is an earlier rewind of a store. It has deleted the versions in (T, Until], and all locks.
 // The raft logs can still have them. Later transactions have timestamps above Until.
@@ -23,8 +23,8 @@ type Rewind struct{ T, Until mvcc.TS }
 // rewindMark is the name of the marker file in the data directory. The numbers are T and Until.
 const rewindMark = "tikv-repair.rewound-%d-%d"
 
-// rewindOf reads the rewind from the backup of the repair tx. It returns false if the repair has no
-// rewind, if its files are not in place, or if its record is unreadable.
+// rewindOf reads the rewind from the undo files of the repair tx. It returns false if the repair
+// has no rewind, if its files are not in place, or if its record is unreadable.
 func rewindOf(tx *journal.Tx) (Rewind, bool, error) {
 	var record struct {
 		T       mvcc.TS `json:"to_ts"`
@@ -50,7 +50,7 @@ func rewindOf(tx *journal.Tx) (Rewind, bool, error) {
 }
 
 // MarkRewind creates the marker file in dir, if the repair tx has rewound the store. Call it before
-// the backup is deleted.
+// the undo files are deleted.
 func MarkRewind(fs fsys.FS, dir string, tx *journal.Tx) error {
 	r, ok, err := rewindOf(tx)
 	if err != nil || !ok {
@@ -63,7 +63,7 @@ func MarkRewind(fs fsys.FS, dir string, tx *journal.Tx) error {
 	return fsys.SyncDir(fs, dir)
 }
 
-// Rewinds returns the rewinds of which a store has a backup or a marker file.
+// Rewinds returns the rewinds of which a store has undo files or a marker file.
 func Rewinds(fs fsys.FS, dir string) (out []Rewind, err error) {
 	names, err := fs.List(dir)
 	if err != nil {

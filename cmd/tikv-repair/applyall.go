@@ -120,7 +120,7 @@ func (a *app) writeResults(path string, all []*agent.Result) error {
 }
 
 // applyToPD is apply for directories of PD alone. It moves region-meta, PD's database of regions,
-// into the backup of the plan. PD then no longer knows the regions from before the repair.
+// into the undo files of the plan. PD then no longer knows the regions from before the repair.
 func (a *app) applyToPD(ctx context.Context, p *plan.Plan, o *applyOptions) error {
 	if o.dryRun || o.out != "" {
 		return term.Usagef("--dry-run and -o apply only to stores: omit them, " +

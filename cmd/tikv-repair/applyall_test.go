@@ -78,7 +78,7 @@ func TestApplyOfAllStoresAndUndoInSteps(t *testing.T) {
 	}
 	s.run(0, "undo -y --plan /plan /pd")
 	if !s.hasRegionMeta() {
-		t.Error("undo --plan has not found the backup of PD")
+		t.Error("undo --plan has not found the undo directory of PD")
 	}
 }
 

@@ -52,8 +52,8 @@ func repairIDs(dirs []string) []string {
 	var ids []string
 	for _, dir := range dirs {
 		// The shell has no place for an error: it then offers nothing.
-		backups, _ := undo.Status(fsys.NewOS(), dir, undo.Brief)
-		for _, b := range backups {
+		repairs, _ := undo.Status(fsys.NewOS(), dir, undo.Brief)
+		for _, b := range repairs {
 			ids = append(ids, b.RepairID)
 		}
 	}

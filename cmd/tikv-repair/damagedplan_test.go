@@ -19,7 +19,7 @@ func TestDamageAfterTheHeaderOfAStoredPlan(t *testing.T) {
 	damage := func() {
 		fs := memfs.New(w.mem)
 		for _, dir := range strings.Fields(secretStores) {
-			file := journal.BackupDir(fs, dir, id) + "/plan.json"
+			file := journal.UndoDir(fs, dir, id) + "/plan.json"
 			text := must(fsys.ReadFile(fs, file, fsys.LargeFile))
 			copy(text[bytes.Index(text, []byte(`"packed_plan":"`))+100:], "damaged")
 			if err := fsys.WriteFileSync(fs, file, text, ""); err != nil {

@@ -203,7 +203,7 @@ func TestRecordHasNoRowsAndCannotBeApplied(t *testing.T) {
 	disk := repairedDisk(t, "multi5-lost3",
 		recoverSurvivors+" --to-ts 2026-11-21T04:58:57Z", "discard --yes"+twoStores)
 	fs := memfs.New(disk)
-	file := must(journal.List(fs, "/store0"))[0].Backup() + "/plan.json"
+	file := must(journal.List(fs, "/store0"))[0].UndoDir() + "/plan.json"
 	rows := regexp.MustCompile(`"(apply_log|join_rows|commit_locks|transaction|what|details)":`)
 	texts := decodings(must(fsys.ReadFile(fs, file, fsys.LargeFile)))
 	if found := rows.Find(bytes.Join(texts, nil)); found != nil {

@@ -358,7 +358,7 @@ func TestAfterRepairWithSilentHosts(t *testing.T) {
 	want("", 0, "undo"+stores, "PD's region cache (region-meta) is restored: h3:/pd")
 	want("", 0, "discard"+stores)
 	if !hasMeta() || must(fsys.Exists(memfs.New(s.far), "/pd/tikv-repair")) {
-		t.Error("PD lacks its region-meta, or keeps a backup")
+		t.Error("PD lacks its region-meta, or keeps the undo directory")
 	}
 }
 

@@ -149,7 +149,7 @@ func TestTiupUndoOfOneStore(t *testing.T) {
 	}
 }
 
-func TestUndoRefusesIfANeighbourLacksItsBackup(t *testing.T) {
+func TestUndoRefusesIfANeighbourLacksItsUndoFiles(t *testing.T) {
 	t.Parallel()
 	c := &fencedCluster{t: t, mem: fixtures.Mem(t, "v857-restored3")}
 	c.run(0, rewindThree+threeStores)

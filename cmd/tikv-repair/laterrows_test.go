@@ -181,11 +181,11 @@ func TestLaterFileGuessesNoPreviousVersion(t *testing.T) {
 
 func TestLaterFileRefusesIncompleteUndoFiles(t *testing.T) {
 	whole := largeRewind(t)
-	backup := "/data/tikv-repair/" + must(whole.mem.List("/data/tikv-repair"))[0]
+	undoDir := "/data/tikv-repair/" + must(whole.mem.List("/data/tikv-repair"))[0]
 	for _, dir := range []string{"/files/db/", "/deleted-rows/"} {
-		for _, name := range must(whole.mem.List(backup + dir)) {
+		for _, name := range must(whole.mem.List(undoDir + dir)) {
 			s := &site{T: t, mem: fixtures.Clone(t, whole.mem), dirs: whole.dirs}
-			if err := s.mem.Remove(backup + dir + name); err != nil {
+			if err := s.mem.Remove(undoDir + dir + name); err != nil {
 				t.Fatal(err)
 			}
 			var said bytes.Buffer

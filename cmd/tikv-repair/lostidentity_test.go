@@ -16,11 +16,11 @@ import (
 )
 
 // In a copy by ddrescue, the first sector of a table is zeros, and the identity of the store was
-// there. Its regions, an earlier backup or TiKV's log tell the ids.
+// there. Its regions, earlier undo files or TiKV's log tell the ids.
 func TestLostIdentity(t *testing.T) {
 	const table, log = "/data/db/000016.sst", "/srv/tikv/single-clean-stop/tikv0.log"
 	whole := fixtures.CrashMem(t, shop.Fixture)
-	shop.Add(t, whole) // leaves a backup
+	shop.Add(t, whole) // leaves undo files
 	s, err := scan.Open(memfs.New(whole), "/data", scan.Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -49,7 +49,7 @@ func TestLostIdentity(t *testing.T) {
 	}
 	for _, test := range []struct {
 		name string
-		add  func(*vfs.MemFS) // nil: the backup is there
+		add  func(*vfs.MemFS) // nil: the undo files are there
 		from string           // "": nothing has the id of the cluster
 	}{
 		{"backup", nil, "the undo files in /data/tikv-repair/shop"},
@@ -68,7 +68,7 @@ func TestLostIdentity(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			mem := clone(whole)
 			if test.add != nil {
-				if err := mem.RemoveAll("/data/" + journal.BackupRoot); err != nil {
+				if err := mem.RemoveAll("/data/" + journal.UndoRoot); err != nil {
 					t.Fatal(err)
 				}
 				test.add(mem)

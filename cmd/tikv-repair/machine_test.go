@@ -77,7 +77,7 @@ func forEachRepair(t *testing.T, test func(t *testing.T, dir, command, stores st
 	}
 }
 
-// undoCommand returns the command that takes a repair back; "" if it has no backup.
+// undoCommand returns the command that takes a repair back; "" if it has no undo files.
 func undoCommand(command, stores string) string {
 	switch {
 	case strings.Contains(command, "--space"):

@@ -1,9 +1,9 @@
 // Command tikv-repair repairs stopped TiKV stores.
 //
 // This package has the commands that write, most in a file of their name; release is in apply.go,
-// reset in recover.go, discard in backup.go, and the edits of one region in hand.go. deployment.go
-// wraps them for --tiup and --kube, state.go refuses commands during an unfinished repair.
-// Package readcmd has the commands that read.
+// reset in recover.go, discard in undofiles.go, and the edits of one region in hand.go.
+// deployment.go wraps them for --tiup and --kube, state.go refuses commands during an unfinished
+// repair. Package readcmd has the commands that read.
 package main
 
 import (
@@ -56,8 +56,8 @@ func addCommands(c *term.App) {
 	addDeploymentFlags(a.Root.PersistentFlags())
 	check, dump, looks := a.Commands()
 	outage := []*cobra.Command{check, a.WithHTML(a.recoverCmd()), a.resumeCmd(),
-		a.backupCmd("undo", "Undo this repair?", a.runUndo),
-		a.backupCmd("discard", "Delete these undo files permanently?", a.runDiscard), dump}
+		a.undoFilesCmd("undo", "Undo this repair?", a.runUndo),
+		a.undoFilesCmd("discard", "Delete these undo files permanently?", a.runDiscard), dump}
 	a.AddGroups(
 		term.Group{Title: "In an outage", Commands: outage},
 		term.Group{Title: "Inspect (read-only)", Commands: append(looks, a.statusCmd())},

@@ -92,7 +92,7 @@ func TestHostDoesNotPayForTheCluster(t *testing.T) {
 	t.Parallel()
 	const survivors = 12
 	fs, calls := rewindHosts(t, 3*survivors, 600, func(store int) bool { return store%3 != 0 })
-	file := must(journal.List(fs, "/kv9"))[0].Backup() + "/plan.json"
+	file := must(journal.List(fs, "/kv9"))[0].UndoDir() + "/plan.json"
 	p := must(agent.ReadPlan(fs, file))
 	if p.Busy() != survivors || len(p.Regions) < 600 || len(p.Store(3).Actions) < 30 {
 		t.Fatalf("the undo files have %d stores and %d regions", p.Busy(), len(p.Regions))

@@ -26,7 +26,7 @@ func TestMendNamesTables(t *testing.T) {
 	} {
 		bad := clone(mem)
 		// After a repair, the raft logs are no proof: they lack the records that it has written.
-		if err := bad.RemoveAll("/data/" + journal.BackupRoot); err != nil {
+		if err := bad.RemoveAll("/data/" + journal.UndoRoot); err != nil {
 			t.Fatal(err)
 		}
 		disk := memfs.New(bad)

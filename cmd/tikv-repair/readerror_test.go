@@ -206,7 +206,7 @@ func TestReadErrorsInRepair(t *testing.T) {
 	const at = "470609716838400000"
 	mem := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, mem)
-	before := fixtures.Tree(t, mem, "/data", journal.BackupRoot)
+	before := fixtures.Tree(t, mem, "/data", journal.UndoRoot)
 	for _, line := range []string{"mend --yes /data", "recover --yes /data",
 		"reset --yes --to-ts " + at + " --safe-point 1 /data", "clean --yes /data",
 		"tombstone --force=last-replica --yes --regions 2 /data"} {
@@ -216,7 +216,7 @@ func TestReadErrorsInRepair(t *testing.T) {
 					return "undo: " + out + errs
 				}
 			}
-			return cmp.Diff(before, fixtures.Tree(t, disk, "/data", journal.BackupRoot))
+			return cmp.Diff(before, fixtures.Tree(t, disk, "/data", journal.UndoRoot))
 		})
 	}
 }
@@ -226,7 +226,7 @@ func TestReadErrorsInRepair(t *testing.T) {
 func TestUnreadableFence(t *testing.T) {
 	const repair = "tombstone --force=last-replica --yes --regions 2 /data"
 	mem := fixtures.CrashMem(t, shop.Fixture)
-	before := fixtures.Tree(t, mem, "/data", journal.BackupRoot)
+	before := fixtures.Tree(t, mem, "/data", journal.UndoRoot)
 	bad := sector{path: "/data/" + engine.PanicMark}
 	for _, line := range []string{"3 " + repair, "8 inspect /data", "1 check /data"} {
 		_, status, _, said := onDisk(mem, line[2:], bad)
@@ -249,7 +249,7 @@ func TestUnreadableFence(t *testing.T) {
 		if _, err := disk.Stat(bad.path); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("%s: the fence is still there: %v", line, err)
 		}
-		diff := cmp.Diff(before, fixtures.Tree(t, disk, "/data", journal.BackupRoot))
+		diff := cmp.Diff(before, fixtures.Tree(t, disk, "/data", journal.UndoRoot))
 		if line != repair && diff != "" {
 			t.Error(diff)
 		}

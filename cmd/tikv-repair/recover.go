@@ -222,7 +222,7 @@ func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string
 		}
 	}
 	// AtAll returns an rpc.Client for each directory. Typed are flags of this command line. The
-	// backup keeps them, so that status can repeat them in its advice.
+	// undo files keep them, so that status can repeat them in its advice.
 	o.PDDirs, o.Typed = a.AtAll(pdMembers), undo.Repeatable(a.Typed())
 	a.Track(dirs) // the progress display sums up the work on these stores
 	defer a.WarnOfMemory()

@@ -20,7 +20,7 @@ import (
 )
 
 // finishPD deals with the faults of PD, after recover or reset has dealt with the stores. It moves
-// damaged LevelDBs of PD into a backup. It puts the other faults into r.PDProblems, and the input
+// damaged LevelDBs of PD into undo files. It puts the other faults into r.PDProblems, and the input
 // for the restart steps into r.Restart. dirs are the directories of the stores.
 //
 // If stores were repaired, these faults are no error, because the printed restart steps cure them.
@@ -69,7 +69,7 @@ func (a *app) finishPD(command string, r *repair.ClusterResult, pds []*report.PD
 		Reason: "the stores need no repair, but PD does", Advice: next}
 }
 
-// cleanDamaged moves the damaged LevelDBs of PD into a backup; PD makes new ones at its start. It
+// cleanDamaged moves the damaged LevelDBs of PD into undo files; PD makes new ones at its start. It
 // deletes their faults from p, and returns the directories of the cleaned members. It asks first,
 // unless yes is set. In a dry run it does nothing.
 func (a *app) cleanDamaged(p *pdstate.ClusterState, o *planOptions, yes bool) ([]string, error) {

@@ -97,7 +97,7 @@ func TestPDWithDamagedLevelDBs(t *testing.T) {
 	w.run(0, "check /young", "no errors were found")
 	w.run(0, "undo --yes /young")
 
-	// A repair of the stores moves both with its own backup.
+	// A repair of the stores moves both with its own undo files.
 	hurt(t, w.mem, "/young/region-meta/MANIFEST-000000", func([]byte) []byte { return nil })
 	before := fixtures.Tree(t, w.mem, "/young", "tikv-repair")
 	w.run(0, "recover --quick --yes --failed-stores 4,5 --pd /young /store0", "Start PD as usual",

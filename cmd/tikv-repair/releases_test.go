@@ -105,13 +105,13 @@ func TestTableOfReleases(t *testing.T) {
 					continue
 				}
 			}
-			before := backups(mem)
+			before := undoDirs(mem)
 			var stdout, stderr bytes.Buffer
 			env := memEnv(mem, &stdout, &stderr)
 			clock = clock.Add(time.Minute) // undo takes the newest repair
 			env.Now = func() time.Time { return clock }
 			status := newApp(env).Run(context.Background(), words)
-			ok := status == 0 && (!changes || backups(mem) > before)
+			ok := status == 0 && (!changes || undoDirs(mem) > before)
 			if changes {
 				repairs = append(repairs, ok)
 			}
@@ -152,8 +152,8 @@ func TestTableOfReleases(t *testing.T) {
 	sameTable(t, filepath.Join("docs", "releases.md"), table.String())
 }
 
-func backups(mem *vfs.MemFS) int {
-	names, err := mem.List("/data/" + journal.BackupRoot)
+func undoDirs(mem *vfs.MemFS) int {
+	names, err := mem.List("/data/" + journal.UndoRoot)
 	if err != nil {
 		return 0 // no repair yet
 	}

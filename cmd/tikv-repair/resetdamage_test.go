@@ -47,13 +47,13 @@ var printedRecover = regexp.MustCompile(`tikv-repair (recover .*)`)
 func (w withPDs) refuseDamage(line, file string) string {
 	w.t.Helper()
 	store := file[:1+strings.Index(file[1:], "/")]
-	before := fixtures.Tree(w.t, w.mem, store, journal.BackupRoot)
+	before := fixtures.Tree(w.t, w.mem, store, journal.UndoRoot)
 	var out, said bytes.Buffer
 	status := newApp(memEnv(w.mem, &out, &said)).Run(w.t.Context(), strings.Fields(line))
 	if status != 2 || !strings.Contains(said.String(), file) {
 		w.t.Fatalf("%s: status %d\n%s%s", line, status, &out, &said)
 	}
-	fixtures.SameTree(w.t, store, fixtures.Tree(w.t, w.mem, store, journal.BackupRoot), before)
+	fixtures.SameTree(w.t, store, fixtures.Tree(w.t, w.mem, store, journal.UndoRoot), before)
 	return said.String()
 }
 

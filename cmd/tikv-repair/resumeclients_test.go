@@ -162,8 +162,8 @@ func (p prod) stateFrom(file string, steps ...any) {
 	if err := json.Unmarshal(must(os.ReadFile(file)), &m); err != nil {
 		p.t.Fatal(err)
 	}
-	backups := must(p.far.List("/store0/tikv-repair"))
-	m["plan_id"] = backups[slices.IndexFunc(backups,
+	undoDirs := must(p.far.List("/store0/tikv-repair"))
+	m["plan_id"] = undoDirs[slices.IndexFunc(undoDirs,
 		func(s string) bool { return strings.HasPrefix(s, "recover-") })]
 	m["steps"] = append(m["steps"].([]any), steps...)
 	err := fsys.WriteFileSync(memfs.New(p.control), "/state", must(json.Marshal(m)), "")

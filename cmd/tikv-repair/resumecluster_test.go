@@ -45,7 +45,7 @@ func TestResumeOtherCluster(t *testing.T) {
 	defer must(scan.Open(fsys.NewOS(), dirs[0], scan.Options{Mode: fsys.LockExclusive})).Close()
 	refuses("TiKV runs", dirs...)
 
-	// The own cluster is known by the backup of the repair, or by the name of the file.
+	// The own cluster is known by the undo files of the repair, or by the name of the file.
 	named := filepath.Join(t.TempDir(), "resume-"+lost3Cluster+".json")
 	writeFile(t, named, must(os.ReadFile(released)))
 	for _, args := range [][]string{{today}, {named}, append([]string{released}, dirs...)} {

@@ -346,7 +346,7 @@ func TestMalformedAnswersAreNoCrash(t *testing.T) {
 func TestCheckGivesNoAdviceAfterAMalformedAnswer(t *testing.T) {
 	t.Parallel()
 	s := newTwoSides(t, "multi5-lost3")
-	for _, question := range []string{"backups/status", "store/open"} {
+	for _, question := range []string{"undo/status", "store/open"} {
 		r := s.runPatched(t, "check"+patchedStores, func(r *response) {
 			if r.question == question {
 				r.answer = []byte("{")
@@ -372,7 +372,7 @@ func TestRepairsRefuseAMalformedStatus(t *testing.T) {
 		"tombstone --regions 61 --force=rows-not-compared h1:/store1",
 		"recover" + patchedLost + patchedStores} {
 		r := fresh().runPatched(t, line, func(r *response) {
-			if r.question == "backups/status" {
+			if r.question == "undo/status" {
 				r.answer = []byte("{")
 			}
 		})
@@ -415,7 +415,8 @@ func TestTextOfAHostIsEscaped(t *testing.T) {
 	}
 }
 
-// recover continues with the plan that it finds on a host, and names each backup by its id.
+// recover continues with the plan that it finds on a host, and names the undo files by the id of
+// their repair.
 func TestPlanIDIsNoPath(t *testing.T) {
 	for id, valid := range map[string]bool{"recover-1": true, "../../x": false, "..": false} {
 		p := &plan.Plan{Format: plan.PlanFormat, PlanID: id}

@@ -119,16 +119,16 @@ func TestStatusRepeatsACommandForOneStore(t *testing.T) {
 	}
 }
 
-// A backup is on a host, which is not trusted, and which must not learn a secret.
+// Undo files are on a host, which is not trusted, and which must not learn a secret.
 func TestStatusRepeatsNoProgram(t *testing.T) {
 	w := newPower3(t)
 	w.cutBehindFence("tombstone --regions 564 --threads 1 --master-key-command secret -y " +
 		unverified + " /store1")
-	backups := "/store1/tikv-repair/"
-	ids := must(w.mem.List(backups))
-	hurt(t, w.mem, backups+slices.Max(ids)+"/plan.json", func(b []byte) []byte {
+	undoDirs := "/store1/tikv-repair/"
+	ids := must(w.mem.List(undoDirs))
+	hurt(t, w.mem, undoDirs+slices.Max(ids)+"/plan.json", func(b []byte) []byte {
 		if bytes.Contains(b, []byte("secret")) || !bytes.Contains(b, []byte(`"threads"`)) {
-			t.Errorf("the backup has:\n%s", b)
+			t.Errorf("the undo directory has:\n%s", b)
 		}
 		return bytes.ReplaceAll(b, []byte(`"threads"`), []byte(`"rsh"`))
 	})

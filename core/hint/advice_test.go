@@ -81,7 +81,7 @@ func TestQuoteThroughShell(t *testing.T) {
 	}
 }
 
-// The flags in a backup come from a host, which can give a value to a flag that takes none.
+// The flags in undo files come from a host, which can give a value to a flag that takes none.
 func TestValueIsNoFlag(t *testing.T) {
 	got := FlagNames(FlagArgs(Flag{Name: "all", Value: "--rsh=program"}))
 	if len(got) != 1 || got[0] != "all" {

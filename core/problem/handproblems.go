@@ -44,15 +44,15 @@ func (*LostIdentity) Name() string       { return "lost-identity" }
 func (*LostIdentity) Severity() Severity { return Fatal }
 func (p *LostIdentity) Where() string    { return p.Dir }
 
-// LostBackup: the record of an earlier repair cannot be read.
-type LostBackup struct {
+// LostUndoFiles: the record of an earlier repair cannot be read.
+type LostUndoFiles struct {
 	Dir    string `json:"dir"`
 	Repair string `json:"repair_id"`
 }
 
-func (*LostBackup) Name() string       { return "lost-backup" }
-func (*LostBackup) Severity() Severity { return Warning }
-func (p *LostBackup) Where() string    { return p.Dir }
+func (*LostUndoFiles) Name() string       { return "lost-backup" }
+func (*LostUndoFiles) Severity() Severity { return Warning }
+func (p *LostUndoFiles) Where() string    { return p.Dir }
 
 // LostVersions: versions of rows have no value any more, and mend deletes them.
 type LostVersions struct {

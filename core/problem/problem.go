@@ -207,7 +207,7 @@ var allKinds = []Problem{
 	new(FileOwner), new(GCStalled), new(NewStore), new(OrphanRegion), new(StaleLock),
 	new(NewerRelease), new(NoMajority), new(OddReplica), new(PartialRewind),
 	new(IngestedAfterT), new(JobAtT), new(ReusedIDs),
-	new(IngestFile), new(LastReplica), new(LeftoverFiles), new(LogConflict), new(LostBackup),
+	new(IngestFile), new(LastReplica), new(LeftoverFiles), new(LogConflict), new(LostUndoFiles),
 	new(LivingStore), new(LostIdentity), new(LowSpace),
 	new(LostRegions), new(LostSchema), new(LostValue), new(LostVersions), new(LostWrites),
 	new(MissingReport), new(MovedKeys),

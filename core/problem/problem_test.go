@@ -148,7 +148,7 @@ func examples() []Problem {
 		&UnreadablePart{Part: "raft store", Path: "raft-engine", Reason: "another",
 			Hint: NextStep{{Words: "restore the file"}}},
 		&OtherReplicas{Store: 1, Regions: 2, First: 4, Others: []uint64{2, 3}},
-		&LostBackup{Dir: "/data", Repair: "recover-1"},
+		&LostUndoFiles{Dir: "/data", Repair: "recover-1"},
 		&LostIdentity{Dir: "/data", Candidates: []uint64{1, 4}},
 		&LostRegions{Store: 1, Dir: "/data", Regions: 3, First: 2},
 		&LostWrites{Store: 1, Regions: []uint64{4}},

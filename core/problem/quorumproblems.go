@@ -81,7 +81,8 @@ type Hole struct {
 	Region uint64        `json:"region_id"` // the region that the plan creates
 	Store  uint64        `json:"store_id"`
 	Data   string        `json:"data,omitempty"` // names the affected tables
-	// Undo are the directories from which a mend has deleted replicas. Its backups have their data.
+	// Undo are the directories from which a mend has deleted replicas. Its undo files have their
+	// data.
 	Undo []string `json:"undo_dirs,omitempty"`
 	// Lost are the stores whose region records are lost. They may still have the rows.
 	Lost []uint64 `json:"stores_without_region_records,omitempty"`

@@ -18,7 +18,7 @@ type LowSpace struct {
 	// Written is the size of the new files, and Copied that of the new replicas.
 	Written uint64 `json:"bytes_written"`
 	Copied  uint64 `json:"bytes_copied"`
-	// Pinned is the size of the old files that the backup holds. They are not part of Free.
+	// Pinned is the size of the old files that the undo files hold. They are not part of Free.
 	Pinned uint64 `json:"bytes_pinned"`
 	Free   uint64 `json:"bytes_free"`
 	// Floor must stay free because of Limit.
@@ -38,7 +38,7 @@ func (p *LowSpace) Missing() uint64 {
 	return need - min(need, p.Free)
 }
 
-// DiscardHelps tells whether the space suffices without the backup.
+// DiscardHelps tells whether the space suffices without the undo files.
 func (p *LowSpace) DiscardHelps() bool { return p.Written <= p.Free && p.Pinned >= p.Missing() }
 
 // DiskFull: the server of the data directory Dir writes to Path, whose file system has less than

@@ -135,8 +135,8 @@ func (s *store) listUndecryptable(dictDamaged bool) (out []resolvedPath, err err
 	// kind of file.
 	look := func(p resolvedPath, size int64) error {
 		sig, e := signatureOf(p.name, &hints{}), s.entry(p.name)
-		// RocksDB can do without IDENTITY, and a crash can bring files of a deleted backup back.
-		optional := path.Base(p.name) == "IDENTITY" || strings.HasPrefix(p.name, s.home+backups)
+		// RocksDB can do without IDENTITY, and a crash can bring files of deleted undo files back.
+		optional := path.Base(p.name) == "IDENTITY" || strings.HasPrefix(p.name, s.home+undoRoot)
 		needsTest := dictDamaged || (e == nil && !optional)
 		if !needsTest || !isEncryptable(p.path) || size == 0 || sig == nil {
 			return nil

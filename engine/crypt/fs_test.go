@@ -143,7 +143,8 @@ func TestMoved(t *testing.T) {
 		read(t, again, "/ssd/wal/tikv-repair-1/000902.log"); got != "new tablenew log" {
 		t.Errorf("read %q", got)
 	}
-	// The backup of a file has the names of its directories. Another store has them, too.
+	// A path among the undo files has the names of the file's directories. Another store has them,
+	// too.
 	for _, name := range []string{"/copy/tikv-repair/1/tails/old/wal/000901.log",
 		"/copy/tikv-repair/1/files/wal/000901.log", "/other/db/wal/000901.log"} {
 		must(t, fs.MkdirAll(path.Dir(name), 0o755))

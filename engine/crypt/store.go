@@ -62,7 +62,7 @@ type store struct {
 const (
 	renameIntentFile = FileDict + ".tikv-repair-rename"
 	rewriteSuffix    = ".tikv-repair"
-	backups          = "/tikv-repair/" // below the data directory
+	undoRoot         = "/tikv-repair/" // below the data directory
 )
 
 // newStore reads the dictionary in dir. It returns nil if there is none.
@@ -300,7 +300,7 @@ func (s *store) close() {
 }
 
 // openForChanges opens s.records, unless it is open. It first writes the dictionary anew, as TiKV
-// does at each start. That drops an incomplete record and the entries of deleted backups, and
+// does at each start. That drops an incomplete record and the entries of deleted undo files, and
 // settles an interrupted rename. The caller holds s.mu.
 func (s *store) openForChanges() error {
 	if s.records != nil {
@@ -317,7 +317,7 @@ func (s *store) openForChanges() error {
 		s.wrote = true
 	}
 	for name := range s.dict.files {
-		if strings.HasPrefix(name, s.home+backups) {
+		if strings.HasPrefix(name, s.home+undoRoot) {
 			if there, err := fsys.Exists(s.fs, s.currentPath(name)); err != nil {
 				return err
 			} else if !there {

@@ -11,15 +11,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 )
 
-// Discard deletes the backup and the record of a finished or undone repair, if MayDiscard allows
-// it. Obsolete files in the store's own directories remain: the engine deletes them at its next
-// start.
+// Discard deletes the undo files and the record of a finished or undone repair, if MayDiscard
+// allows it. Obsolete files in the store's own directories remain: the engine deletes them at its
+// next start.
 //
 // Before it deletes the old files, Discard calls each function in keep. There the caller saves data
-// that must outlast the backup.
+// that must outlast the undo files.
 //
 // After a crash, a second discard deletes the rest. The journal (t.J) is deleted last, so that run
-// finds either the journal, or an empty backup directory.
+// finds either the journal, or an empty undo directory.
 func (t *Tx) Discard(keep ...func() error) error {
 	if err := t.prepareDiscard(keep); err != nil {
 		return err
@@ -38,8 +38,8 @@ func (t *Tx) Discard(keep ...func() error) error {
 }
 
 func (t *Tx) prepareDiscard(keep []func() error) error {
-	// freeReserve frees the disk space that the backup has reserved. keepReplaced saves the list of
-	// replaced files outside of the backup, because a rebuild of the MANIFEST needs it.
+	// freeReserve frees the disk space that the undo files have reserved. keepReplaced saves the
+	// list of replaced files outside of the undo files, because a rebuild of the MANIFEST needs it.
 	if err := runInOrder(t.MayDiscard, t.freeReserve, t.keepReplaced); err != nil {
 		return err
 	}
@@ -48,10 +48,10 @@ func (t *Tx) prepareDiscard(keep []func() error) error {
 
 // MayDiscard returns the error with which Discard would refuse, or nil. It writes nothing. There
 // are three reasons:
-//   - The store still has the fence of this repair. Finish and undo need the journal, and the
-//     backup may hold the panic_mark_file that the fence replaced.
-//   - The repair or its undo is unfinished. A backup with a damaged journal (Unreadable) or without
-//     a journal (state "") does not count as unfinished.
+//   - The store still has the fence of this repair. Finish and undo need the journal, and the undo
+//     files may hold the panic_mark_file that the fence replaced.
+//   - The repair or its undo is unfinished. Undo files with a damaged journal (Unreadable) or
+//     without a journal (state "") do not count as unfinished.
 //   - The data directory is a copy, and the journal names files outside of it. These belong to the
 //     original, see checkOwner.
 func (t *Tx) MayDiscard() error {
@@ -60,14 +60,14 @@ func (t *Tx) MayDiscard() error {
 		return err
 	}
 	if t.isOwnFence(f) {
-		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "discard", Path: t.backup,
+		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "discard", Path: t.journalDir,
 			Reason: "the store still has the fence of this repair, and needs its undo files",
 			Advice: hint.Say("run the interrupted command again, or: `undo %D`", t.dir)}
 	}
 	switch t.J.State {
 	case Done, Undone, Discarding, Unreadable, "":
 	default:
-		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "discard", Path: t.backup,
+		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "discard", Path: t.journalDir,
 			Reason: fmt.Sprintf("the repair is unfinished (%s): it still needs its undo files",
 				t.J.State),
 			Advice: hint.Say("run the interrupted command again, or: `undo %D`", t.dir)}
@@ -75,7 +75,8 @@ func (t *Tx) MayDiscard() error {
 	return t.checkOwner()
 }
 
-// removeBeside deletes the parts of the backup on other file systems. Only the journal lists them.
+// removeBeside deletes the parts of the undo files on other file systems. Only the journal lists
+// them.
 func (t *Tx) removeBeside() error {
 	defer progress.Begin(t.fs, "removing the undo files").End()
 	for _, b := range t.J.Beside {
@@ -134,8 +135,8 @@ func (t *Tx) removeDirs(dirs ...string) error {
 			return err
 		}
 	}
-	// Delete the directory of all backups, too, if this backup was the last one.
-	root := t.fs.PathJoin(t.dir, BackupRoot)
+	// Delete the directory of all undo files, too, if these were the last ones.
+	root := t.fs.PathJoin(t.dir, UndoRoot)
 	left, err := t.fs.List(root)
 	if err != nil && !isNotExist(err) {
 		return errs.IO("list", root, err)

@@ -3,7 +3,7 @@ package journal
 import "github.com/tikv-repair/tikv-repair/engine"
 
 // This file ends an edit. The fence and TiKV's own mark of corruption have the same file name,
-// panic_mark_file. If the store had TiKV's mark, the edit has saved it in the backup and set
+// panic_mark_file. If the store had TiKV's mark, the edit has saved it in the undo files and set
 // Journal.ForeignPanicMark. So there are two ways to remove the fence:
 //   - engine.RemoveFence deletes the file, and TiKV can start.
 //   - Tx.removeFenceRestoringMark puts TiKV's mark back if there was one, and TiKV still refuses
@@ -32,7 +32,7 @@ func (t *Tx) FinishKeepingMark(result any) error {
 // FinishFenced records the result and keeps the fence, because the repair of other stores is
 // unfinished.
 func (t *Tx) FinishFenced(result any) error {
-	path := t.fs.PathJoin(t.backup, "result.json")
+	path := t.fs.PathJoin(t.journalDir, "result.json")
 	if err := writeResult(t.fs, path, result); err != nil {
 		return err
 	}

@@ -7,7 +7,8 @@
 //	publish  truncate files, rename the new files, replace CURRENT last
 //	finish   write the result, remove the fence
 //
-// Undo goes back from any of these steps. Discard deletes the backup. Reduce leaves a record of it.
+// Undo goes back from any of these steps. Discard deletes the undo files. Reduce leaves a record of
+// it.
 //
 // Each step is durable before the next one begins: first the file is synced, then its directory.
 // The comments below say for each step what a crash leaves, and what TiKV would do if it were
@@ -45,12 +46,12 @@ const (
 	Undone     State = "undone"
 	Discarding State = "discarding"
 	// Unreadable is the state of a repair whose journal is damaged. If the store does not have its
-	// fence, the repair is over, and counts like one whose backup was discarded.
+	// fence, the repair is over, and counts like one whose undo files were discarded.
 	Unreadable State = "unreadable"
 )
 
-// BackupRoot is the directory below the data directory that holds one backup per plan.
-const BackupRoot = "tikv-repair"
+// UndoRoot is the directory below the data directory that has the undo files of each plan.
+const UndoRoot = "tikv-repair"
 
 // StagedSuffix marks files that are not published yet. RocksDB and raft-engine ignore names that
 // they cannot parse (tikv/rocksdb 8.10.tikv file/filename.cc ParseFileName).
@@ -61,13 +62,14 @@ const journalFormat = 1
 // startedLayout is a time format that sorts as text.
 const startedLayout = "2006-01-02T15:04:05.000000Z07:00"
 
-// Journal is the durable record of one edit, backup/journal.json. Each change of state replaces the
-// entire file by rename.
+// Journal is the durable record of one edit, journal.json among the undo files. Each change of
+// state replaces the entire file by rename.
 //
 // Invariants:
 //   - Paths are relative to the data directory if they lie below it, else absolute.
 //   - The file of a Switch holds Old before publishing and New afterwards.
-//   - From state staged on, every file in Saved and the tail of every Cut exist under Backup.
+//   - From state staged on, every file in Saved and the tail of every Cut exist among the undo
+//     files.
 //   - No file is both in Saved and in Cuts: truncating it would truncate its hard link, too.
 type Journal struct {
 	Format  int    `json:"format"`
@@ -84,8 +86,8 @@ type Journal struct {
 	Dir string `json:"dir,omitempty"`
 	// Dirs are the directories that may hold staged files.
 	Dirs []string `json:"dirs"`
-	// Beside are parts of the backup that lie next to the files that they hold. Those files are on
-	// another file system than the rest of the backup.
+	// Beside are parts of the undo files that lie next to their originals. Those files are on
+	// another file system than the rest of the undo files.
 	Beside []string `json:"beside,omitempty"`
 	// Created are the final names of new files; the staged name has StagedSuffix.
 	Created []string `json:"created,omitempty"`
@@ -98,14 +100,14 @@ type Journal struct {
 	// Logs are the files of Created that an engine appends to once it is started.
 	Logs []Log `json:"logs,omitempty"`
 	// Moved are the files of Saved that publishing removes from their place. Only the link in the
-	// backup remains.
+	// undo files remains.
 	Moved []string `json:"moved,omitempty"`
 	// Switches are replaced in this order, after all Created are in place.
 	Switches []Switch `json:"switches,omitempty"`
 	// Proof is a digest of the content of the staged files, from reading them back. The caller
 	// defines its form. A rerun compares with it, because the old store is gone by then.
 	Proof string `json:"proof,omitempty"`
-	// Renames are directories that move into the backup when the edit is published.
+	// Renames are directories that move into the undo files when the edit is published.
 	Renames []Rename `json:"renames,omitempty"`
 	// Witness are files that show whether an engine has been started since the edit.
 	Witness []Witness `json:"witness,omitempty"`
@@ -116,8 +118,8 @@ type Journal struct {
 	Rejected string `json:"rejected,omitempty"`
 	// Unfenced is true if the edit has no fence, because the directory is PD's.
 	Unfenced bool `json:"unfenced,omitempty"`
-	// ForeignPanicMark is true if the store had a panic_mark_file that is not ours. The backup
-	// holds it.
+	// ForeignPanicMark is true if the store had a panic_mark_file that is not ours. The undo files
+	// hold it.
 	ForeignPanicMark bool `json:"foreign_panic_mark,omitempty"`
 	// Discarded is true once Reduce has begun to delete the undo files. On disk, such an edit has
 	// the state Discarding instead of Done, so that no release tries to undo it.
@@ -126,12 +128,12 @@ type Journal struct {
 	Ended string `json:"ended,omitempty"`
 }
 
-// Saved is one file and its hard link (or copy) in the backup.
+// Saved is one file and its hard link (or copy) in the undo files.
 type Saved struct {
-	Path   string `json:"path"`
-	Backup string `json:"backup"`
-	Copied bool   `json:"copied,omitempty"` // a hard link was not possible
-	Bytes  int64  `json:"bytes"`
+	Path     string `json:"path"`
+	UndoPath string `json:"backup"`
+	Copied   bool   `json:"copied,omitempty"` // a hard link was not possible
+	Bytes    int64  `json:"bytes"`
 }
 
 func (t *Tx) saveJournal() error {
@@ -142,11 +144,11 @@ func (t *Tx) saveJournal() error {
 	if j.Discarded && j.State == Done {
 		j.State = Discarding
 	}
-	like := t.backup
+	like := t.journalDir
 	if j.Rejected != "" {
 		like = private
 	}
-	return writeJSON(t.fs, t.fs.PathJoin(t.backup, "journal.json"), &j, like)
+	return writeJSON(t.fs, t.fs.PathJoin(t.journalDir, "journal.json"), &j, like)
 }
 
 // maxIndented is the size up to which a file is indented for people. Indenting takes three times
@@ -239,7 +241,7 @@ func (j *Journal) paths() []*string {
 		}
 	}
 	for i := range j.Saved {
-		out = append(out, &j.Saved[i].Path, &j.Saved[i].Backup)
+		out = append(out, &j.Saved[i].Path, &j.Saved[i].UndoPath)
 	}
 	for i := range j.Cuts {
 		out = append(out, &j.Cuts[i].Path, &j.Cuts[i].Tail)
@@ -254,7 +256,7 @@ func (j *Journal) paths() []*string {
 		out = append(out, &j.Switches[i].Path)
 	}
 	for i := range j.Renames {
-		out = append(out, &j.Renames[i].Path, &j.Renames[i].Backup)
+		out = append(out, &j.Renames[i].Path, &j.Renames[i].UndoPath)
 	}
 	for i := range j.Witness {
 		out = append(out, &j.Witness[i].Path)
@@ -282,7 +284,7 @@ func (t *Tx) IsCopy() (bool, error) {
 	if t.J.Dir == "" || fsys.SameDir(t.fs, t.J.Dir, t.dir) {
 		return false, nil
 	}
-	return fsys.Exists(t.fs, t.fs.PathJoin(BackupDir(t.fs, t.J.Dir, t.J.PlanID), "journal.json"))
+	return fsys.Exists(t.fs, t.fs.PathJoin(UndoDir(t.fs, t.J.Dir, t.J.PlanID), "journal.json"))
 }
 
 // OnSameHost tells whether this machine has the name of the one on which the edit began.

@@ -12,14 +12,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
-// backUpFile makes a hard link of a file below part, a subdirectory of the backup, and returns the
-// link's path. If a hard link is not possible, it copies the file.
-func (t *Tx) backUpFile(path, part string) (kept string, copied bool, err error) {
+// saveFile makes a hard link of a file below part, a subdirectory of the undo files, and returns
+// the link's path. If a hard link is not possible, it copies the file.
+func (t *Tx) saveFile(path, part string) (kept string, copied bool, err error) {
 	r, err := t.rel(path)
 	if err != nil {
 		return "", false, err
 	}
-	kept = t.fs.PathJoin(t.backup, part, strings.TrimPrefix(r, "/"))
+	kept = t.fs.PathJoin(t.journalDir, part, strings.TrimPrefix(r, "/"))
 	// Make the directory here, although link does it too: this error must end the call, while an
 	// error of link only leads to a copy.
 	if err := fsys.MakeDir(t.fs, t.fs.PathDir(kept)); err != nil {
@@ -28,7 +28,7 @@ func (t *Tx) backUpFile(path, part string) (kept string, copied bool, err error)
 	err = t.link(path, kept)
 	if errors.Is(err, syscall.EXDEV) {
 		var dir string
-		if dir, err = t.makeBackupBeside(t.fs.PathDir(path), part); err != nil {
+		if dir, err = t.makeUndoDirBeside(t.fs.PathDir(path), part); err != nil {
 			return "", false, err
 		}
 		kept = t.fs.PathJoin(dir, t.fs.PathBase(path))
@@ -40,11 +40,12 @@ func (t *Tx) backUpFile(path, part string) (kept string, copied bool, err error)
 	return kept, true, t.copyFile(path, kept)
 }
 
-// makeBackupBeside makes the backup's subdirectory part inside dir, a directory on another file
-// system than the data directory. Links and renames between file systems are not possible. No
-// engine reads this part. The journal names it before it exists, so that discard finds it.
-func (t *Tx) makeBackupBeside(dir, part string) (string, error) {
-	root := t.fs.PathJoin(dir, BackupRoot+"-"+t.J.PlanID)
+// makeUndoDirBeside makes the subdirectory part of the undo files inside dir, a directory on
+// another file system than the data directory. Links and renames between file systems are not
+// possible. No engine reads this part. The journal names it before it exists, so that discard finds
+// it.
+func (t *Tx) makeUndoDirBeside(dir, part string) (string, error) {
+	root := t.fs.PathJoin(dir, UndoRoot+"-"+t.J.PlanID)
 	r, err := t.rel(root)
 	if err != nil {
 		return "", err

@@ -41,7 +41,7 @@ func TestListIsInTheOrderOfTime(t *testing.T) {
 	}
 }
 
-// A disk that fails is no directory without backups.
+// A disk that fails is no directory without undo files.
 func TestListNamesTheCause(t *testing.T) {
 	fs := memfs.New(errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpStat {

@@ -20,11 +20,11 @@ import (
 // nobody has changed the file since, and the undo. The "tail" is the bytes that a Cut removes.
 //
 // A repair normally backs a file up by a hard link, and lists it in Saved of the journal t.J. That
-// does not work for a Cut, which would truncate the link, too. So the backup gets a copy of the
+// does not work for a Cut, which would truncate the link, too. So the undo files get a copy of the
 // tail. The journal has paths relative to the data directory where possible: t.rel and t.abs
 // convert to and from that form.
 
-// Cut is one file that is truncated in place. The backup keeps the bytes that are cut off.
+// Cut is one file that is truncated in place. The undo files keep the bytes that are cut off.
 //
 // Invariant: New ≤ Old. In states begun and staged the file has Old or New bytes. In states
 // published and done it has New bytes, in state undone Old bytes. In state undoing any length
@@ -50,7 +50,7 @@ type Log struct {
 }
 
 // Cut registers a file that publishing truncates to its first size bytes. It copies the other bytes
-// to the backup and does not change the file yet.
+// to the undo files and does not change the file yet.
 func (t *Tx) Cut(path string, size int64) error {
 	st, err := t.fs.Stat(path)
 	if err != nil {
@@ -69,7 +69,7 @@ func (t *Tx) Cut(path string, size int64) error {
 	if t.cutIndex(path) >= 0 {
 		return fmt.Errorf("%s is cut twice", path)
 	}
-	tail := t.fs.PathJoin(t.backup, "tails", strings.TrimPrefix(r, "/"))
+	tail := t.fs.PathJoin(t.journalDir, "tails", strings.TrimPrefix(r, "/"))
 	if err := t.copyTail(path, size, st.Size(), tail); err != nil {
 		return err
 	}
@@ -163,7 +163,7 @@ func (t *Tx) digest(path string) (size int64, sum string, err error) {
 func (t *Tx) changedError(path, format string, args ...any) error {
 	return &errs.Error{Class: errs.ErrPlanMismatch, Op: "compare with journal", Path: path,
 		Reason: fmt.Sprintf(format, args...) + ": TiKV or another tool has changed the store since",
-		Advice: hint.Words("the saved files are in " + t.backup)}
+		Advice: hint.Words("the saved files are in " + t.journalDir)}
 }
 
 // isPublished tells whether publishing has finished, so that every file of Cuts must have its new
@@ -202,7 +202,7 @@ func (t *Tx) checkCuts() error {
 	return nil
 }
 
-// hasSameTail compares the bytes [New, Old) of a file with their copy in the backup.
+// hasSameTail compares the bytes [New, Old) of a file with their copy in the undo files.
 func (t *Tx) hasSameTail(path string, c Cut) (bool, error) {
 	a, err := t.fs.Open(path)
 	if err != nil {
@@ -299,13 +299,13 @@ func (t *Tx) checkStagedLogs() error {
 }
 
 // matchesSaved tells whether size and sum are those of the file that l replaces, whose copy is in
-// the backup.
+// the undo files.
 func (t *Tx) matchesSaved(l Log, size int64, sum string) (bool, error) {
 	s := t.findSaved(l.Path)
 	if s == nil {
 		return false, nil
 	}
-	oldSize, oldSum, err := t.digest(t.abs(s.Backup))
+	oldSize, oldSum, err := t.digest(t.abs(s.UndoPath))
 	if err != nil {
 		return false, err
 	}
@@ -347,17 +347,17 @@ func (t *Tx) restoreLogs() error {
 		} else if isOld {
 			continue
 		}
-		// Keep the repair's file in the backup, too, before the old file replaces it.
-		kept, _, err := t.backUpFile(p, undonePart)
+		// Keep the repair's file in the undo files, too, before the old file replaces it.
+		kept, _, err := t.saveFile(p, undonePart)
 		if err != nil {
 			return err
 		}
 		if err := fsys.SyncDir(t.fs, t.fs.PathDir(kept)); err != nil {
 			return err
 		}
-		// An engine will append to this file, and so to its link in the backup. Nobody needs the
-		// link then: an undone repair can only be discarded.
-		old := t.abs(t.findSaved(l.Path).Backup)
+		// An engine will append to this file, and so to its link in the undo files. Nobody needs
+		// the link then: an undone repair can only be discarded.
+		old := t.abs(t.findSaved(l.Path).UndoPath)
 		if linkErr := t.link(old, p+StagedSuffix); linkErr != nil {
 			if err := t.copyFile(old, p+StagedSuffix); err != nil {
 				return err
@@ -404,15 +404,15 @@ func (t *Tx) restoreTails() error {
 	return nil
 }
 
-// tailPart is how many bytes of a tail are in the file and in the backup at the same time.
+// tailPart is how many bytes of a tail are in the file and in the undo files at the same time.
 const tailPart = 256 << 10
 
-// writeTail moves the tail from the backup back into its file. left is the number of bytes that the
-// backup still has. It moves the last part first, and cuts each part off the backup when that part
-// is durable in the file. So an undo needs almost no free space.
+// writeTail moves the tail from the undo files back into its file. left is the number of bytes that
+// the undo files still have. It moves the last part first, and cuts each part off the undo files
+// when that part is durable in the file. So an undo needs almost no free space.
 //
-// After a crash, the backup has the first parts, and the file has the others. The next run moves
-// the rest.
+// After a crash, the undo files have the first parts, and the file has the others. The next run
+// moves the rest.
 func (t *Tx) writeTail(path string, c Cut, left int64) error {
 	tail := t.abs(c.Tail)
 	b := make([]byte, tailPart)

@@ -13,9 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
-// This file has the edits that write no new files, and only move files or directories into the
-// backup, such as TiKV's last_tikv.toml or PD's region-meta. A server that starts meanwhile
-// recreates them. The recreated ones move into the backup, too, below again/.
+// This file has the edits that write no new files, and only move files or directories into the undo
+// files, such as TiKV's last_tikv.toml or PD's region-meta. A server that starts meanwhile
+// recreates them. The recreated ones move into the undo files, too, below again/.
 
 // Witness is a file that an engine writes anew at each start, with its content before the edit.
 // CURRENT of a RocksDB names another MANIFEST after each open (tikv/rocksdb 8.10.tikv
@@ -25,19 +25,19 @@ type Witness struct {
 	Content string `json:"content"`
 }
 
-// Rename is a directory that moves into the backup with one rename.
+// Rename is a directory that moves into the undo files with one rename.
 //
-// Invariant: in states begun and staged the directory is at Path or, after a crash, at Backup. In
-// states published and done it is at Backup, in state undone at Path.
+// Invariant: in states begun and staged the directory is at Path or, after a crash, at UndoPath. In
+// states published and done it is at UndoPath, in state undone at Path.
 type Rename struct {
-	Path   string `json:"path"`
-	Backup string `json:"backup"`
-	Bytes  int64  `json:"bytes"`
+	Path     string `json:"path"`
+	UndoPath string `json:"backup"`
+	Bytes    int64  `json:"bytes"`
 }
 
-// Moves lists what an edit moves into the backup if it writes no new files.
+// Moves lists what an edit moves into the undo files if it writes no new files.
 type Moves struct {
-	// moved by link and remove: the link in the backup exists before the original is removed
+	// moved by link and remove: the link in the undo files exists before the original is removed
 	Files   []string
 	Dirs    []string // moved by rename
 	Witness []string // not moved: their content shows later whether an engine was started
@@ -46,7 +46,7 @@ type Moves struct {
 	Fence bool
 }
 
-// recreatedDir is the part of the backup for files and directories that a server has made again
+// recreatedDir is the part of the undo files for files and directories that a server has made again
 // after the edit moved them away.
 const recreatedDir = "again"
 
@@ -118,8 +118,8 @@ func (t *Tx) keepForeignMark() error {
 	return t.keepMark(f)
 }
 
-// moveDirAway registers a directory that publishing moves into the backup. It makes the parent of
-// the new place now.
+// moveDirAway registers a directory that publishing moves into the undo files. It makes the parent
+// of the new place now.
 func (t *Tx) moveDirAway(path string) error {
 	var r Rename
 	var err error
@@ -137,11 +137,11 @@ func (t *Tx) moveDirAway(path string) error {
 		}
 		r.Bytes += st.Size()
 	}
-	dest := t.fs.PathJoin(t.backup, "files", r.Path)
+	dest := t.fs.PathJoin(t.journalDir, "files", r.Path)
 	if err := mkdirDurable(t.fs, t.dir, t.fs.PathDir(dest)); err != nil {
 		return err
 	}
-	r.Backup, err = t.rel(dest)
+	r.UndoPath, err = t.rel(dest)
 	if err != nil {
 		return err
 	}
@@ -156,47 +156,47 @@ func (t *Tx) Abandon() error {
 	return t.saveJournal()
 }
 
-// applyRenames moves the directories into the backup. It is idempotent.
+// applyRenames moves the directories into the undo files. It is idempotent.
 //
 //	crash between rename and sync: the directory is in one of the two places; a rerun finds out which.
-func (t *Tx) applyRenames() error { return t.moveDirs(intoBackup) }
+func (t *Tx) applyRenames() error { return t.moveDirs(intoUndoFiles) }
 
 // renameBack is the inverse of applyRenames.
-func (t *Tx) renameBack() error { return t.moveDirs(outOfBackup) }
+func (t *Tx) renameBack() error { return t.moveDirs(outOfUndoFiles) }
 
 // The directions of moveDirs.
-const intoBackup, outOfBackup = false, true
+const intoUndoFiles, outOfUndoFiles = false, true
 
-// locateDir tells whether the directory of r exists in the store, and whether it exists in the
-// backup.
-func (t *Tx) locateDir(r Rename) (inStore, inBackup bool, err error) {
+// locateDir tells whether the directory of r exists in the store, and whether it exists in the undo
+// files.
+func (t *Tx) locateDir(r Rename) (inStore, inUndoFiles bool, err error) {
 	inStore, storeErr := fsys.Exists(t.fs, t.abs(r.Path))
-	inBackup, backupErr := fsys.Exists(t.fs, t.abs(r.Backup))
-	return inStore, inBackup, cmp.Or(storeErr, backupErr)
+	inUndoFiles, undoErr := fsys.Exists(t.fs, t.abs(r.UndoPath))
+	return inStore, inUndoFiles, cmp.Or(storeErr, undoErr)
 }
 
-// moveDirs renames each directory of Renames into the backup, or out of it if back is set. It skips
-// the rename if an earlier run has done it.
+// moveDirs renames each directory of Renames into the undo files, or out of it if back is set. It
+// skips the rename if an earlier run has done it.
 func (t *Tx) moveDirs(back bool) error {
 	for _, r := range t.J.Renames {
-		p, b := t.abs(r.Path), t.abs(r.Backup)
-		inStore, inBackup, err := t.locateDir(r)
+		p, b := t.abs(r.Path), t.abs(r.UndoPath)
+		inStore, inUndoFiles, err := t.locateDir(r)
 		if err != nil {
 			return err
 		}
-		if inStore && inBackup {
+		if inStore && inUndoFiles {
 			// PD was started after a crash and has made a new directory.
 			if err := t.setRecreatedDirAside(p); err != nil {
 				return err
 			}
 			inStore = false
 		}
-		if !inStore && !inBackup {
+		if !inStore && !inUndoFiles {
 			return t.changedError(p, "the directory is missing, and it is not among the undo files")
 		}
 		from, to, pending := p, b, inStore
 		if back {
-			from, to, pending = b, p, inBackup
+			from, to, pending = b, p, inUndoFiles
 		}
 		if pending {
 			if err := t.fs.Rename(from, to); err != nil {
@@ -237,12 +237,12 @@ func (t *Tx) checkRenames() error {
 		return nil
 	}
 	for _, r := range t.J.Renames {
-		p, b := t.abs(r.Path), t.abs(r.Backup)
-		inStore, inBackup, err := t.locateDir(r)
+		p, b := t.abs(r.Path), t.abs(r.UndoPath)
+		inStore, inUndoFiles, err := t.locateDir(r)
 		if err != nil {
 			return err
 		}
-		if !inStore || !inBackup {
+		if !inStore || !inUndoFiles {
 			continue
 		}
 		// If both directories have the same content, a crash has interrupted the rename.
@@ -291,9 +291,9 @@ func (t *Tx) sameDir(a, b string) (bool, error) {
 // common.rs checks panic_mark_file).
 func isRewrittenAtStart(path string) bool { return path == engine.LastConfig }
 
-// SetAgainAside moves into the backup what a server has made again after this edit moved it away.
-// That is last_tikv.toml after a start that the fence stopped, and region-meta after a start of PD.
-// It is idempotent.
+// SetAgainAside moves into the undo files what a server has made again after this edit moved it
+// away. That is last_tikv.toml after a start that the fence stopped, and region-meta after a start
+// of PD. It is idempotent.
 func (t *Tx) SetAgainAside() error {
 	for _, m := range t.J.Moved {
 		p := t.abs(m)
@@ -332,7 +332,7 @@ func (t *Tx) SetAgainAside() error {
 
 // Again lists the files and directories that SetAgainAside has moved.
 func (t *Tx) Again() ([]string, error) {
-	dir := t.fs.PathJoin(t.backup, recreatedDir)
+	dir := t.fs.PathJoin(t.journalDir, recreatedDir)
 	names, err := t.fs.List(dir)
 	if isNotExist(err) {
 		return nil, nil
@@ -347,7 +347,7 @@ func (t *Tx) Again() ([]string, error) {
 	return names, nil
 }
 
-// setRecreatedFileAside moves a file that a stopped start has written again into the backup. It
+// setRecreatedFileAside moves a file that a stopped start has written again into the undo files. It
 // returns the new path, or "" if there is no file or it equals the saved one. The new name is
 // durable before the old one is removed.
 func (t *Tx) setRecreatedFileAside(moved string) (string, error) {
@@ -363,23 +363,23 @@ func (t *Tx) setRecreatedFileAside(moved string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	old, err := fsys.ReadFile(t.fs, t.abs(s.Backup), fsys.MediumFile)
+	old, err := fsys.ReadFile(t.fs, t.abs(s.UndoPath), fsys.MediumFile)
 	if err != nil {
 		return "", err
 	}
 	if bytes.Equal(content, old) {
 		return "", nil
 	}
-	kept, err := t.backUpRecreatedFile(p, content)
+	kept, err := t.saveRecreatedFile(p, content)
 	if err != nil {
 		return "", err
 	}
 	return kept, t.remove(p)
 }
 
-// backUpRecreatedFile makes a link of a file in the backup. If the backup has a file with the same
-// content, that is enough: every stopped start writes the same.
-func (t *Tx) backUpRecreatedFile(p string, content []byte) (string, error) {
+// saveRecreatedFile makes a link of a file in the undo files. If the undo files have a file with
+// the same content, that is enough: every stopped start writes the same.
+func (t *Tx) saveRecreatedFile(p string, content []byte) (string, error) {
 	dest, err := t.chooseRecreatedName(t.fs.PathBase(p), func(have string) (bool, error) {
 		b, err := fsys.ReadFile(t.fs, have, fsys.MediumFile)
 		return bytes.Equal(b, content), err
@@ -403,7 +403,7 @@ func (t *Tx) backUpRecreatedFile(p string, content []byte) (string, error) {
 	return dest, fsys.SyncDir(t.fs, t.fs.PathDir(dest))
 }
 
-// setRecreatedDirAside durably moves a directory that a server has recreated into the backup.
+// setRecreatedDirAside durably moves a directory that a server has recreated into the undo files.
 func (t *Tx) setRecreatedDirAside(p string) error {
 	dest, err := t.chooseRecreatedName(t.fs.PathBase(p), func(string) (bool, error) {
 		return false, nil
@@ -420,9 +420,9 @@ func (t *Tx) setRecreatedDirAside(p string) error {
 	return fsys.SyncDir(t.fs, t.fs.PathDir(p))
 }
 
-// chooseRecreatedName returns a free name in the backup, or one for which same is true.
+// chooseRecreatedName returns a free name in the undo files, or one for which same is true.
 func (t *Tx) chooseRecreatedName(name string, same func(string) (bool, error)) (string, error) {
-	dir := t.fs.PathJoin(t.backup, recreatedDir)
+	dir := t.fs.PathJoin(t.journalDir, recreatedDir)
 	if err := mkdirDurable(t.fs, t.dir, dir); err != nil {
 		return "", err
 	}

@@ -27,14 +27,16 @@ func (t *Tx) Note(why error) {
 	progress.Unwind(t.fs)
 	b, err := json.Marshal(stopNote{t.J.State, why.Error()})
 	if err == nil {
-		_ = fsys.WriteFileSync(t.fs, t.fs.PathJoin(t.backup, stopFile), append(b, '\n'), private)
+		_ = fsys.WriteFileSync(t.fs, t.fs.PathJoin(t.journalDir, stopFile), append(b, '\n'),
+			private)
 	}
 }
 
 // Stopped returns the error that Note recorded last, or "" if there is none that can be read.
 func (t *Tx) Stopped() string {
 	var n stopNote
-	if err := readJSON(t.fs, t.fs.PathJoin(t.backup, stopFile), fsys.MediumFile, &n); err != nil {
+	if err := readJSON(t.fs, t.fs.PathJoin(t.journalDir, stopFile), fsys.MediumFile,
+		&n); err != nil {
 		return ""
 	}
 	return n.Error
@@ -45,7 +47,7 @@ func (t *Tx) Ended() string {
 	if t.J.Ended != "" {
 		return t.J.Ended
 	}
-	st, err := t.fs.Stat(t.fs.PathJoin(t.backup, "result.json"))
+	st, err := t.fs.Stat(t.fs.PathJoin(t.journalDir, "result.json"))
 	if err != nil {
 		return ""
 	}

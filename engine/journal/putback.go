@@ -30,7 +30,7 @@ func (t *Tx) PutBack(path string) error {
 		return errs.IO("copy to", t.Staged(path), err)
 	}
 	// Add registers the copy for publishing. If the store has no file at path, that is all.
-	// Otherwise Save keeps the old file in the backup.
+	// Otherwise Save keeps the old file in the undo files.
 	if err := t.Add(path, path); err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (t *Tx) isOnlyInView(path string) bool {
 }
 
 // needsNoSaving tells Save to skip a path for which the view has a found file, in two cases. The
-// store has no file there, or its file is already in the backup, as after PutBack.
+// store has no file there, or its file is already in the undo files, as after PutBack.
 func (t *Tx) needsNoSaving(path string) bool {
 	if !t.view.Shows(path) {
 		return false

@@ -27,7 +27,7 @@ func (t *Tx) Result(v any) error { return t.read("result.json", jsonlines.ReadHe
 func (t *Tx) ResultWithLists(v any) error { return t.read("result.json", io.ReadAll, v) }
 
 func (t *Tx) read(name string, read func(io.Reader) ([]byte, error), v any) error {
-	return readPart(t.fs, t.fs.PathJoin(t.backup, name), MaxPlanFile, read, v)
+	return readPart(t.fs, t.fs.PathJoin(t.journalDir, name), MaxPlanFile, read, v)
 }
 
 // MaxPlanFile is the size of the largest plan file, in bytes.

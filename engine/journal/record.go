@@ -14,14 +14,14 @@ import (
 // the history of a store works as before the discard. Only undo refuses.
 
 // RecordPrefix begins the name of a record in the data directory. The id of the plan follows.
-const RecordPrefix = BackupRoot + ".record-"
+const RecordPrefix = UndoRoot + ".record-"
 
 func (t *Tx) recordDir() string { return t.fs.PathJoin(t.dir, RecordPrefix+t.J.PlanID) }
-func (t *Tx) undoDir() string   { return BackupDir(t.fs, t.dir, t.J.PlanID) }
+func (t *Tx) undoDir() string   { return UndoDir(t.fs, t.dir, t.J.PlanID) }
 
 // Reduce is Discard for an edit that is Done, but leaves a record with this plan and result.
 //
-//	crash before the record has its journal: the backup still has the entire plan and result.
+//	crash before the record has its journal: the undo files still have the entire plan and result.
 //	crash after: readers take the record. In both cases, a rerun deletes the rest.
 func (t *Tx) Reduce(plan, result any, keep ...func() error) error {
 	if err := t.prepareDiscard(keep); err != nil {
@@ -33,14 +33,17 @@ func (t *Tx) Reduce(plan, result any, keep ...func() error) error {
 		j.Saved, j.Moved, j.Replaced, j.ForeignPanicMark = nil, nil, nil, false
 		// The disk may be full, so the old files are deleted before the record is written.
 		err := runInOrder(t.saveJournal, t.removeBeside,
-			func() error { return t.empty(t.backup, "journal.json", "plan.json", "result.json") },
+			func() error {
+				return t.empty(t.journalDir, "journal.json", "plan.json",
+					"result.json")
+			},
 			func() error { return mkdirDurable(t.fs, t.dir, record) },
 			func() error { return writeLine(t.fs, t.fs.PathJoin(record, "plan.json"), plan) },
 			func() error { return writeResult(t.fs, t.fs.PathJoin(record, "result.json"), result) })
 		if err != nil {
 			return err
 		}
-		t.backup, j.Beside = record, nil
+		t.journalDir, j.Beside = record, nil
 		if err := t.saveJournal(); err != nil {
 			return err
 		}
@@ -49,7 +52,7 @@ func (t *Tx) Reduce(plan, result any, keep ...func() error) error {
 }
 
 // IsRecord tells whether Plan and Result read the record.
-func (t *Tx) IsRecord() bool { return t.backup == t.recordDir() }
+func (t *Tx) IsRecord() bool { return t.journalDir == t.recordDir() }
 
 // IsOnlyRecord tells whether Reduce has finished, so that the edit has no undo files.
 func (t *Tx) IsOnlyRecord() bool {
@@ -57,8 +60,8 @@ func (t *Tx) IsOnlyRecord() bool {
 		return false
 	}
 	// an empty one is still to be deleted
-	backups, err := t.fs.List(t.fs.PathJoin(t.dir, BackupRoot))
-	return isNotExist(err) || len(backups) > 0 && !slices.Contains(backups, t.J.PlanID)
+	undoDirs, err := t.fs.List(t.fs.PathJoin(t.dir, UndoRoot))
+	return isNotExist(err) || len(undoDirs) > 0 && !slices.Contains(undoDirs, t.J.PlanID)
 }
 
 // locate returns an edit without its journal. Its files are those of the record, if that is
@@ -68,39 +71,40 @@ func locate(fs fsys.FS, dataDir, planID string) (*Tx, error) {
 	t.J.PlanID = planID
 	there, err := fsys.Exists(fs, fs.PathJoin(t.recordDir(), "journal.json"))
 	if there {
-		t.backup = t.recordDir()
+		t.journalDir = t.recordDir()
 	}
 	return t, err
 }
 
 // FilesDir returns the directory with the plan.json and the result.json of a plan, without reading
-// its journal. After an error it returns the backup, so that the caller fails when it reads there.
+// its journal. After an error it returns the undo directory, so that the caller fails when it reads
+// there.
 func FilesDir(fs fsys.FS, dataDir, planID string) string {
 	t, _ := locate(fs, dataDir, planID)
-	return t.backup
+	return t.journalDir
 }
 
-// Find tells whether a data directory has a backup or a record of a plan, and whether that has a
+// Find tells whether a data directory has undo files or a record of a plan, and whether that has a
 // journal. An edit without a journal has changed nothing, or is nearly discarded.
 func Find(fs fsys.FS, dataDir, planID string) (exists, hasJournal bool, _ error) {
 	t, err := locate(fs, dataDir, planID)
 	if err != nil {
 		return false, false, err
 	}
-	journal := fs.PathJoin(t.backup, "journal.json")
+	journal := fs.PathJoin(t.journalDir, "journal.json")
 	found, err := fsys.Existing(fs, []string{t.undoDir(), t.recordDir(), journal})
 	return len(found) > 0, slices.Contains(found, journal), err
 }
 
-// listIDs returns the sorted ids of the backups and the records in a data directory.
+// listIDs returns the sorted ids of the undo files and the records in a data directory.
 func listIDs(fs fsys.FS, dataDir string) (ids []string, _ error) {
 	for _, in := range []struct{ dir, prefix string }{
-		{fs.PathJoin(dataDir, BackupRoot), ""}, {dataDir, RecordPrefix}} {
+		{fs.PathJoin(dataDir, UndoRoot), ""}, {dataDir, RecordPrefix}} {
 		st, err := fs.Stat(in.dir)
 		if err != nil && !isNotExist(err) {
 			return nil, errs.IO("stat", in.dir, err)
 		}
-		if err != nil || !st.IsDir() { // the program has the name BackupRoot, and may lie here
+		if err != nil || !st.IsDir() { // the program has the name UndoRoot, and may lie here
 			continue
 		}
 		names, err := fs.List(in.dir)

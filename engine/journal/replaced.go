@@ -14,12 +14,12 @@ import (
 // TiKV starts. If the MANIFEST is lost before that, a rebuild from the SSTs must not bring them
 // back. So the journal lists them, and discard copies that list into the data directory.
 
-// replacedPrefix begins the name of a file in the data directory that outlasts a backup. It has
+// replacedPrefix begins the name of a file in the data directory that outlasts undo files. It has
 // Journal.Replaced.
-const replacedPrefix = BackupRoot + ".replaced-"
+const replacedPrefix = UndoRoot + ".replaced-"
 
-// keepReplaced writes Journal.Replaced to a file outside the backup, if TiKV has not yet deleted
-// all replaced files.
+// keepReplaced writes Journal.Replaced to a file outside the undo files, if TiKV has not yet
+// deleted all replaced files.
 func (t *Tx) keepReplaced() error {
 	if t.J.Replaced == nil || t.J.State != Done {
 		return nil

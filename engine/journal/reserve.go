@@ -11,8 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
-// reserveFile is a file of the backup that only occupies disk space. Undo and discard delete it
-// before they write anything, so that they work on a full disk.
+// reserveFile is an undo file that only occupies disk space. Undo and discard delete it before they
+// write anything, so that they work on a full disk.
 const reserveFile = "reserve"
 
 // undoSlack is enough for what every undo writes: the fence, CURRENT, some directories, and one
@@ -32,8 +32,8 @@ func (t *Tx) UndoBytes() int64 {
 	if b, err := json.Marshal(&t.J); err == nil {
 		n += 4 * int64(len(b)) // the old and the new journal, each doubled for its indentation
 	}
-	// A new file may have replaced an old one of the same name (Old). If the backup has the old
-	// file as a copy, and not as a hard link, undo needs room to copy it back.
+	// A new file may have replaced an old one of the same name (Old). If the undo files have the
+	// old file as a copy, and not as a hard link, undo needs room to copy it back.
 	for _, l := range t.J.Logs {
 		if s := t.findSaved(l.Path); l.Old && s != nil && s.Copied {
 			n += s.Bytes
@@ -43,7 +43,7 @@ func (t *Tx) UndoBytes() int64 {
 }
 
 // reserveSpace writes the reserve, or enlarges it. Hard links and renames cannot cross file
-// systems, so a backup has a part on each further file system of the store (J.Beside). Each part
+// systems, so undo files have a part on each further file system of the store (J.Beside). Each part
 // gets a reserve of its own.
 func (t *Tx) reserveSpace() error {
 	need := t.UndoBytes()
@@ -72,9 +72,9 @@ func pseudoRandomBytes(n int64) []byte {
 	return b
 }
 
-// reservePaths returns the reserve of the backup, and then those on other file systems.
+// reservePaths returns the reserve of the undo files, and then those on other file systems.
 func (t *Tx) reservePaths() []string {
-	out := []string{t.fs.PathJoin(t.backup, reserveFile)}
+	out := []string{t.fs.PathJoin(t.journalDir, reserveFile)}
 	for _, b := range t.J.Beside {
 		out = append(out, t.fs.PathJoin(t.abs(b), reserveFile))
 	}
@@ -100,15 +100,15 @@ func (t *Tx) freeReserve() error {
 	return nil
 }
 
-// prepareBeside makes the part of the backup into which undo moves new files, for directories on
-// other file systems than the data directory.
+// prepareBeside makes the part of the undo files into which undo moves new files, for directories
+// on other file systems than the data directory.
 func (t *Tx) prepareBeside() error {
 	for _, r := range t.J.Dirs {
 		d := t.abs(r)
-		if engine.SameDisk(t.fs, d, t.backup) {
+		if engine.SameDisk(t.fs, d, t.journalDir) {
 			continue
 		}
-		if _, err := t.makeBackupBeside(d, undonePart); err != nil {
+		if _, err := t.makeUndoDirBeside(d, undonePart); err != nil {
 			return err
 		}
 	}
@@ -125,7 +125,7 @@ func (t *Tx) Paths() []string {
 }
 
 // Frees returns how many bytes a discard frees at once. Files that the store still has are hard
-// links, and take no space in the backup.
+// links, and take no space in the undo files.
 func (t *Tx) Frees() (int64, error) {
 	n := int64(0)
 	count := func(_ string, st vfs.FileInfo) {
@@ -133,7 +133,7 @@ func (t *Tx) Frees() (int64, error) {
 			n += st.Size()
 		}
 	}
-	err := fsys.Walk(t.fs, t.backup, count)
+	err := fsys.Walk(t.fs, t.journalDir, count)
 	for _, b := range t.J.Beside {
 		err = errors.Join(err, fsys.Walk(t.fs, t.abs(b), count))
 	}

@@ -10,10 +10,10 @@ import (
 
 // Only the first reserve has room for the journal, however often the space is reserved.
 func TestReserveSizes(t *testing.T) {
-	const backup, beside = "/data/backup", "/raft/backup"
+	const undoDir, beside = "/data/backup", "/raft/backup"
 	fs := memfs.New(vfs.NewMem())
-	tx := &Tx{fs: fs, dir: "/data", backup: backup, J: Journal{Beside: []string{beside}}}
-	sizes := map[string]int64{backup: tx.UndoBytes(), beside: undoSlack}
+	tx := &Tx{fs: fs, dir: "/data", journalDir: undoDir, J: Journal{Beside: []string{beside}}}
+	sizes := map[string]int64{undoDir: tx.UndoBytes(), beside: undoSlack}
 	for dir := range sizes {
 		if err := fs.MkdirAll(dir, 0o755); err != nil {
 			t.Fatal(err)

@@ -75,10 +75,10 @@ func (t *Tx) switchBack(s Switch) error {
 		return t.remove(p)
 	}
 	if saved := t.findSaved(s.Path); saved != nil {
-		kept := t.abs(saved.Backup)
+		kept := t.abs(saved.UndoPath)
 		old, err := fsys.ReadFile(t.fs, kept, fsys.SmallFile)
-		backupIntact := err == nil && string(old) == s.oldContent()
-		if backupIntact {
+		savedIsIntact := err == nil && string(old) == s.oldContent()
+		if savedIsIntact {
 			if err := t.link(kept, p+StagedSuffix); err == nil {
 				return fsys.RenameSync(t.fs, p+StagedSuffix, p)
 			}

@@ -19,31 +19,33 @@ import (
 
 // Tx changes the files of one data directory, so that the change can be continued after a crash, or
 // undone. The caller must hold the exclusive locks of the directory, and calls in this order:
-//   - Begin makes the backup directory and the fence.
-//   - Create and Add write new files under temporary names. Save links old files into the backup.
+//   - Begin makes the undo directory and the fence.
+//   - Create and Add write new files under temporary names. Save links old files into the undo
+//     files.
 //   - Stage makes these files durable, and lists them in the journal J.
 //   - Publish puts the new files in place, and Finish removes the fence.
 //
 // The journal also has Cuts, Switches and Logs. A cut truncates a file, and keeps its tail in the
-// backup. A switch replaces a small file such as CURRENT, and so activates the new files. A log is
-// a new file to which an engine (RocksDB, raft-engine) will append.
+// undo files. A switch replaces a small file such as CURRENT, and so activates the new files. A log
+// is a new file to which an engine (RocksDB, raft-engine) will append.
 type Tx struct {
-	fs     fsys.FS
-	view   *fsys.View // fs, plus missing files of the store found elsewhere, as in lost+found
-	dir    string     // data directory
-	backup string     // backup directory of this plan, or its record
-	J      Journal
+	fs         fsys.FS
+	view       *fsys.View // fs, plus missing files of the store found elsewhere, as in lost+found
+	dir        string     // data directory
+	journalDir string     // undo directory of this plan, or its record
+	J          Journal
 }
 
-// Backup returns the directory with the journal, the plan and the result: the backup or the record.
-func (t *Tx) Backup() string { return t.backup }
+// UndoDir returns the directory with the journal, the plan and the result: that of the undo files,
+// or the record.
+func (t *Tx) UndoDir() string { return t.journalDir }
 
-// BackupDir returns the backup directory of a plan.
-func BackupDir(fs fsys.FS, dataDir, planID string) string {
-	return fs.PathJoin(dataDir, BackupRoot, planID)
+// UndoDir returns the undo directory of a plan.
+func UndoDir(fs fsys.FS, dataDir, planID string) string {
+	return fs.PathJoin(dataDir, UndoRoot, planID)
 }
 
-// Begin makes the backup directory with the plan and an empty journal, then the fence. dirs are the
+// Begin makes the undo directory with the plan and an empty journal, then the fence. dirs are the
 // directories that will get staged files. Begin saves a foreign panic_mark_file before it replaces
 // the file; the operator has accepted this by then.
 //
@@ -64,15 +66,15 @@ func Begin(fs fsys.FS, dataDir, planID, command string, plan any, dirs []string,
 	return t, engine.TakeOverMark(t.fs, dataDir, planID)
 }
 
-// keepMark saves TiKV's own panic_mark_file in the backup. The copy is durable before a journal
+// keepMark saves TiKV's own panic_mark_file in the undo files. The copy is durable before a journal
 // says that it exists.
 func (t *Tx) keepMark(f *engine.Fence) error {
-	if err := fsys.WriteFileSync(t.fs, t.fs.PathJoin(t.backup, engine.PanicMark), f.Raw,
+	if err := fsys.WriteFileSync(t.fs, t.fs.PathJoin(t.journalDir, engine.PanicMark), f.Raw,
 		t.fs.PathJoin(t.dir, engine.PanicMark)); err != nil {
 		return err
 	}
 	t.J.ForeignPanicMark = true
-	return fsys.SyncDir(t.fs, t.backup)
+	return fsys.SyncDir(t.fs, t.journalDir)
 }
 
 func newTx(fs fsys.FS, dataDir, planID string) *Tx {
@@ -81,10 +83,10 @@ func newTx(fs fsys.FS, dataDir, planID string) *Tx {
 	if !ok {
 		view = fsys.NewView(fs)
 	}
-	return &Tx{fs: fsys.Intact(view.FS), view: view, dir: dir, backup: BackupDir(fs, dir, planID)}
+	return &Tx{fs: fsys.Intact(view.FS), view: view, dir: dir, journalDir: UndoDir(fs, dir, planID)}
 }
 
-// begin makes the backup directory with the plan. It does not write the journal yet.
+// begin makes the undo directory with the plan. It does not write the journal yet.
 func begin(fs fsys.FS, dataDir, planID, command string, plan any, dirs []string, now time.Time) (
 	*Tx, error) {
 	t := newTx(fs, dataDir, planID)
@@ -107,17 +109,17 @@ func begin(fs fsys.FS, dataDir, planID, command string, plan any, dirs []string,
 		}
 		t.J.Dirs = append(t.J.Dirs, r)
 	}
-	root := fs.PathJoin(t.dir, BackupRoot)
+	root := fs.PathJoin(t.dir, UndoRoot)
 	if st, err := fs.Stat(root); err == nil && !st.IsDir() {
 		return nil, &errs.Error{Class: errs.ErrUsage, Op: "make the undo directory", Path: root,
 			Reason: "there is a file with this name; nothing was written",
 			Advice: hint.Words("mv " + root + " " + t.dir + "/..   (if it is the program, " +
 				"run it from there)")}
 	}
-	if err := mkdirDurable(fs, t.dir, t.backup); err != nil {
+	if err := mkdirDurable(fs, t.dir, t.journalDir); err != nil {
 		return nil, err
 	}
-	if err := writeLine(fs, fs.PathJoin(t.backup, "plan.json"), plan); err != nil {
+	if err := writeLine(fs, fs.PathJoin(t.journalDir, "plan.json"), plan); err != nil {
 		return nil, err
 	}
 	return t, t.reserveSpace()
@@ -139,25 +141,26 @@ func mkdirDurable(fs fsys.FS, root, dir string) error {
 	return nil
 }
 
-// Open loads the edit of a plan. If there is no backup, the error has class ErrPlanMismatch.
+// Open loads the edit of a plan. If there are no undo files, the error has class ErrPlanMismatch.
 func Open(fs fsys.FS, dataDir, planID string) (*Tx, error) {
 	t, err := locate(fs, dataDir, planID)
 	if err != nil {
 		return nil, err
 	}
-	file := fs.PathJoin(t.backup, "journal.json")
+	file := fs.PathJoin(t.journalDir, "journal.json")
 	t.J = Journal{}
 	err = readJSON(fs, file, fsys.LargeFile, &t.J)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "open undo files", Path: t.backup,
-			Reason: fmt.Sprintf("there is no journal of plan %s", planID),
+		return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "open undo files",
+			Path: t.journalDir, Reason: fmt.Sprintf("there is no journal of plan %s", planID),
 			Advice: hint.Say("`status %D`", dataDir)}
 	}
 	if err != nil {
 		return nil, err
 	}
 	if t.J.Format != journalFormat || t.J.PlanID != planID {
-		return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "open undo files", Path: t.backup,
+		return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "open undo files",
+			Path:   t.journalDir,
 			Reason: fmt.Sprintf("journal of format %d for plan %q", t.J.Format, t.J.PlanID),
 			Advice: hint.Words("use the version of tikv-repair that wrote the journal")}
 	}
@@ -259,8 +262,8 @@ func (t *Tx) Link(path, final, like string) (copied bool, err error) {
 	return false, t.addCreated(final)
 }
 
-// Save makes a hard link in the backup of a file that the edit stops referring to. Then undo still
-// has the file if the engine or another tool deletes the original.
+// Save makes a hard link in the undo files of a file that the edit stops referring to. Then undo
+// still has the file if the engine or another tool deletes the original.
 func (t *Tx) Save(path string) error {
 	if t.cutIndex(path) >= 0 {
 		return fmt.Errorf("cannot save %s by a hard link: the file is to be cut, and the link "+
@@ -277,12 +280,12 @@ func (t *Tx) Save(path string) error {
 	if s.Path, err = t.rel(path); err != nil {
 		return err
 	}
-	kept, copied, err := t.backUpFile(path, "files")
+	kept, copied, err := t.saveFile(path, "files")
 	if err != nil {
 		return err
 	}
 	s.Copied = copied
-	if s.Backup, err = t.rel(kept); err != nil {
+	if s.UndoPath, err = t.rel(kept); err != nil {
 		return err
 	}
 	t.J.Saved = append(t.J.Saved, s)
@@ -324,7 +327,7 @@ func (t *Tx) applyMoves() error {
 //
 //	crash before: state begun; a rerun stages anew. crash after: a rerun publishes.
 func (t *Tx) Stage() error {
-	// Prepare for undo: it needs a backup directory on each file system, and reserved disk space.
+	// Prepare for undo: it needs an undo directory on each file system, and reserved disk space.
 	if err := t.prepareBeside(); err != nil {
 		return err
 	}
@@ -332,7 +335,7 @@ func (t *Tx) Stage() error {
 		return err
 	}
 	// Collect the directories with new entries: those of the staged files, and those on the way to
-	// each saved file and each tail in the backup.
+	// each saved file and each tail in the undo files.
 	seen := map[string]bool{}
 	var dirs []string
 	note := func(d string) {
@@ -345,18 +348,19 @@ func (t *Tx) Stage() error {
 		note(t.abs(d))
 	}
 	for _, s := range t.J.Saved {
-		p := t.abs(s.Backup)
+		p := t.abs(s.UndoPath)
 		for d := t.fs.PathDir(p); ; d = t.fs.PathDir(d) {
 			note(d)
-			// Stop at the backup, the data directory, the original file's directory, or the root.
-			if d == t.backup || d == t.dir || d == t.fs.PathDir(t.abs(s.Path)) ||
+			// Stop at the undo directory, the data directory, the original file's directory, or the
+			// root.
+			if d == t.journalDir || d == t.dir || d == t.fs.PathDir(t.abs(s.Path)) ||
 				d == t.fs.PathDir(d) {
 				break
 			}
 		}
 	}
 	for _, c := range t.J.Cuts {
-		for d := t.fs.PathDir(t.abs(c.Tail)); len(d) >= len(t.backup); d = t.fs.PathDir(d) {
+		for d := t.fs.PathDir(t.abs(c.Tail)); len(d) >= len(t.journalDir); d = t.fs.PathDir(d) {
 			note(d)
 		}
 	}
@@ -431,7 +435,7 @@ func (t *Tx) Publish() error {
 		}
 	}
 	// Remove old files last. The store is complete with them and without them, and their links in
-	// the backup are durable since staging.
+	// the undo files are durable since staging.
 	if err := runInOrder(t.syncDirs, t.applyMoves, t.applyRenames); err != nil {
 		return err
 	}
@@ -477,7 +481,7 @@ func (t *Tx) Check() error {
 					"TiKV or another tool has changed the store since",
 					bytes.TrimSpace(content), strings.TrimSpace(s.oldContent()),
 					strings.TrimSpace(s.New)),
-				Advice: hint.Words("the saved files are in " + t.backup)}
+				Advice: hint.Words("the saved files are in " + t.journalDir)}
 		}
 	}
 	return nil

@@ -18,12 +18,12 @@ import (
 )
 
 // Undo follows the journal, t.J, which lists each kind of change that an edit makes:
-//   - Saved: old files that the backup keeps. Undo links or copies them back.
-//   - Created: new files. Undo moves them into the backup.
+//   - Saved: old files that the undo files keep. Undo links or copies them back.
+//   - Created: new files. Undo moves them into the undo files.
 //   - Logs: new files that an engine may append to. With Old, such a file has replaced a saved one.
 //   - Switches: small files such as CURRENT, whose content was replaced. Undo writes the old one.
 //   - Cuts: truncated files. Undo appends the tails that were cut off.
-//   - Renames: directories that were moved into the backup. Undo moves them back.
+//   - Renames: directories that were moved into the undo files. Undo moves them back.
 
 // Undo returns the store to its old state. It works in any state until TiKV is started on the
 // result, and it is idempotent. It refuses (ErrPlanMismatch) if a switched file holds neither its
@@ -46,7 +46,7 @@ func (t *Tx) MayUndo() error {
 	case Undone:
 		return nil
 	case Discarding:
-		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "undo", Path: t.backup,
+		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "undo", Path: t.journalDir,
 			Reason: "a discard has begun: the undo files are incomplete",
 			Advice: hint.Say("`discard %D`", t.dir)}
 	}
@@ -98,7 +98,7 @@ func (t *Tx) Restore(verify func() error) error {
 	// may have an unreadable tail.
 	if err := runInOrder(t.restoreSavedFiles, t.syncSavedDirs, t.renameBack, t.switchAllBack,
 		t.syncDirs,
-		t.moveCreatedToBackup, t.restoreLogs, t.restoreTails); err != nil {
+		t.moveCreatedToUndoFiles, t.restoreLogs, t.restoreTails); err != nil {
 		return err
 	}
 	t.J.State = Undone
@@ -249,8 +249,8 @@ func (t *Tx) refuseOtherFence(f *engine.Fence) error {
 		Advice: hint.Say("`undo --plan-id %s %D`", f.PlanID, t.dir)}
 }
 
-// removeFenceRestoringMark removes our fence. If the backup holds a foreign panic_mark_file, that
-// file takes the place of the fence.
+// removeFenceRestoringMark removes our fence. If the undo files hold a foreign panic_mark_file,
+// that file takes the place of the fence.
 func (t *Tx) removeFenceRestoringMark() error {
 	f, err := engine.ReadFence(t.fs, t.dir)
 	if err != nil {
@@ -262,7 +262,7 @@ func (t *Tx) removeFenceRestoringMark() error {
 	if !t.J.ForeignPanicMark {
 		return engine.RemoveFence(t.fs, t.dir, t.J.PlanID)
 	}
-	old := t.fs.PathJoin(t.backup, engine.PanicMark)
+	old := t.fs.PathJoin(t.journalDir, engine.PanicMark)
 	raw, err := fsys.ReadFile(t.fs, old, fsys.SmallFile)
 	if err != nil {
 		return err
@@ -272,7 +272,7 @@ func (t *Tx) removeFenceRestoringMark() error {
 
 // restoreSavedFile restores a saved file if it is missing from its place.
 func (t *Tx) restoreSavedFile(s Saved) error {
-	path, backupPath := t.abs(s.Path), t.abs(s.Backup)
+	path, undoPath := t.abs(s.Path), t.abs(s.UndoPath)
 	if _, err := t.setRecreatedFileAside(s.Path); err != nil {
 		return err
 	}
@@ -286,13 +286,13 @@ func (t *Tx) restoreSavedFile(s Saved) error {
 	if err == nil {
 		return &errs.Error{Class: errs.ErrPlanMismatch, Op: "undo", Path: path,
 			Reason: fmt.Sprintf("it has %d bytes, before the repair it had %d", st.Size(), s.Bytes),
-			Advice: hint.Words("the saved file is " + backupPath)}
+			Advice: hint.Words("the saved file is " + undoPath)}
 	}
-	if err := t.fs.Link(backupPath, path); err == nil {
+	if err := t.fs.Link(undoPath, path); err == nil {
 		return nil
 	}
 	// Copy, then rename, so that a rerun never finds an incomplete file.
-	if err := t.copyFile(backupPath, path+StagedSuffix); err != nil {
+	if err := t.copyFile(undoPath, path+StagedSuffix); err != nil {
 		return err
 	}
 	return errs.IO("rename to", path, t.fs.Rename(path+StagedSuffix, path))
@@ -312,12 +312,12 @@ func (t *Tx) syncSavedDirs() error {
 	return nil
 }
 
-// undonePart is the part of the backup for files that an undo removes from the store.
+// undonePart is the part of the undo files for files that an undo removes from the store.
 const undonePart = "undone"
 
-// moveCreatedToBackup moves the published files into the backup. Files that an engine may have used
-// are deleted only by discard.
-func (t *Tx) moveCreatedToBackup() error {
+// moveCreatedToUndoFiles moves the published files to the undo files. Files that an engine may have
+// used are deleted only by discard.
+func (t *Tx) moveCreatedToUndoFiles() error {
 	if err := t.removeStaged(); err != nil {
 		return err
 	}
@@ -336,7 +336,7 @@ func (t *Tx) moveCreatedToBackup() error {
 		if err != nil {
 			return err
 		}
-		aside := t.fs.PathJoin(t.backup, undonePart, strings.TrimPrefix(relDir, "/"))
+		aside := t.fs.PathJoin(t.journalDir, undonePart, strings.TrimPrefix(relDir, "/"))
 		if err := mkdirDurable(t.fs, t.dir, aside); err != nil {
 			return err
 		}
@@ -351,8 +351,8 @@ func (t *Tx) moveCreatedToBackup() error {
 				continue // never published, or moved by an earlier run
 			}
 			err := t.fs.Rename(p, t.fs.PathJoin(aside, name))
-			if errors.Is(err, syscall.EXDEV) { // the backup is on another file system
-				if aside, err = t.makeBackupBeside(dir, undonePart); err != nil {
+			if errors.Is(err, syscall.EXDEV) { // the undo files are on another file system
+				if aside, err = t.makeUndoDirBeside(dir, undonePart); err != nil {
 					return err
 				}
 				err = t.fs.Rename(p, t.fs.PathJoin(aside, name))
@@ -386,7 +386,7 @@ func (t *Tx) remove(p string) error {
 	return fsys.SyncDir(t.fs, t.fs.PathDir(p))
 }
 
-// List loads the journals below a data directory, the oldest first. A backup directory without a
+// List loads the journals below a data directory, the oldest first. An undo directory without a
 // journal has an empty state. A crash leaves one before the first journal is written or at the end
 // of a discard.
 func List(fs fsys.FS, dataDir string) ([]*Tx, error) {
@@ -436,8 +436,7 @@ func (t *Tx) InPlace() bool {
 	return false
 }
 
-// Bytes returns the size of all files in the backup. Discard frees them, or removes their second
-// hard link.
+// Bytes returns the size of all undo files. Discard frees them, or removes their second hard link.
 func (t *Tx) Bytes() int64 {
 	if t.J.Discarded {
 		return 0

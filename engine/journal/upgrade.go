@@ -17,8 +17,8 @@ func (j *Journal) upgrade() {
 // upgradePaths converts the paths. If the data directory was typed as ./x or /a//x, they began
 // with x or /a/x.
 func (j *Journal) upgradePaths() {
-	// Find that prefix: it stands before "db", or before the backup directory. Also list the parts
-	// of the backup on other file systems in Beside.
+	// Find that prefix: it stands before "db", or before the undo directory. Also list the parts of
+	// the undo files on other file systems in Beside.
 	prefix := ""
 	if len(j.Dirs) > 0 {
 		// the directory of the key-value database
@@ -27,11 +27,11 @@ func (j *Journal) upgradePaths() {
 		}
 	}
 	for _, p := range j.paths() {
-		if before, _, ok := strings.Cut(*p, BackupRoot+"/"+j.PlanID+"/"); ok {
+		if before, _, ok := strings.Cut(*p, UndoRoot+"/"+j.PlanID+"/"); ok {
 			prefix = before
 		}
-		if before, _, ok := strings.Cut(*p, BackupRoot+"-"+j.PlanID+"/"); ok {
-			if dir := before + BackupRoot + "-" + j.PlanID; !slices.Contains(j.Beside, dir) {
+		if before, _, ok := strings.Cut(*p, UndoRoot+"-"+j.PlanID+"/"); ok {
+			if dir := before + UndoRoot + "-" + j.PlanID; !slices.Contains(j.Beside, dir) {
 				j.Beside = append(j.Beside, dir)
 			}
 		}

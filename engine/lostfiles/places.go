@@ -38,8 +38,9 @@ type candidate struct {
 	info vfs.FileInfo // of data
 	// shared: the file is in a lost+found above the store, which may have files of other stores.
 	shared bool
-	// maybeBackup: the file is from a folder that the operator has named, so it may be an old copy.
-	maybeBackup bool
+	// maybeUndoFile: the file is from a folder that the operator has named, so it may be an old
+	// copy.
+	maybeUndoFile bool
 	// rekeyed: the file is decrypted with the key of the path at which it is tried. In an encrypted
 	// store, prepareCandidates lists each file twice, with and without this flag.
 	rekeyed bool
@@ -120,7 +121,7 @@ func (s *search) listCandidates() error {
 		}
 	}
 	for _, c := range s.candidates[usual:] {
-		c.maybeBackup = true
+		c.maybeUndoFile = true
 	}
 	return nil
 }

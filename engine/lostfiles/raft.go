@@ -130,7 +130,7 @@ func (s *search) guessAppendQueue(view *fsys.View, f raftFile, files []raftFile)
 	}
 	// A file from the operator's folders may be an old copy, unless another file continues it.
 	_, continued := linked[seq+1]
-	placed.Unproven = f.maybeBackup && !continued
+	placed.Unproven = f.maybeUndoFile && !continued
 	linked[seq] = placed
 	return []guess{{sortedByNumber(linked), mustFit}}, nil
 }

@@ -88,7 +88,7 @@ func (s *search) findSlot(view *fsys.View, q queue, f raftFile) (*queueSlot, err
 		}
 		if outline != nil && fitsBetween(left, outline, right) {
 			// A file from the operator's folders may be an old copy that lacks the last entries.
-			placed.Unproven = f.maybeBackup
+			placed.Unproven = f.maybeUndoFile
 			return &queueSlot{seq, outline, placed}, nil
 		}
 	}

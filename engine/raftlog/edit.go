@@ -21,7 +21,7 @@ type Sink interface {
 	Create(final string) (vfs.File, error)
 	// Add registers a complete, synced file that gets the owner and mode of like.
 	Add(final, like string) error
-	// Save makes a hard link in the backup of a file that the edit stops referring to.
+	// Save makes a hard link in the undo files of a file that the edit stops referring to.
 	Save(path string) error
 	// Replace stages new content for a small file that is switched after all new files are in
 	// place.

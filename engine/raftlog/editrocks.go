@@ -208,7 +208,7 @@ func (p *rocksEdit) Summary() EditCounts {
 }
 
 // Stage gives sink the new SST, a new MANIFEST that lists it, and a CURRENT that names this
-// MANIFEST. It saves the superseded files in the backup: CURRENT, the MANIFEST, the write-ahead
+// MANIFEST. It saves the superseded files in the undo files: CURRENT, the MANIFEST, the write-ahead
 // logs, and any replaced SSTs.
 func (p *rocksEdit) Stage(sink Sink) error {
 	if p.Empty() {

@@ -13,8 +13,8 @@ import (
 // This file remembers lost nodes from one command to the next, under --tiup and --kube. After
 // "recover --failed-stores h3", a plain "resume" leaves h3 out, too.
 //
-// There are two sources. The backup of the repair, on the surviving stores, is the one that counts.
-// The lostNote, in the user's cache, is a copy that can be read before any host is asked.
+// There are two sources. The undo files of the repair, on the surviving stores, are the one that
+// counts. The lostNote, in the user's cache, is a copy that can be read before any host is asked.
 
 // lookForLastRepair looks at nodes, and adds the last repair to the facts.
 func (c *Cluster) lookForLastRepair(ctx context.Context, nodes deploy.Nodes) {
@@ -25,7 +25,7 @@ func (c *Cluster) lookForLastRepair(ctx context.Context, nodes deploy.Nodes) {
 	}
 	c.notedLost = c.nodesLostAt(note).Without(c.Named())
 	last, started := c.findLastRepair(ctx, nodes)
-	discarded := isBackupDiscarded(note, last)
+	discarded := areUndoFilesDiscarded(note, last)
 	switch {
 	case !discarded && c.IsEntire():
 		c.writeNote(last)
@@ -35,7 +35,7 @@ func (c *Cluster) lookForLastRepair(ctx context.Context, nodes deploy.Nodes) {
 		last.InPlace = false
 	}
 	c.facts.Last = nodestate.LastRepair{LastRepair: last, Discarded: discarded, Started: started,
-		BindsIfUndone: slices.Contains(backupCommands, c.request.Command),
+		BindsIfUndone: slices.Contains(undoCommands, c.request.Command),
 		// resume takes a returned member of PD back itself, if it needs one. If volumes are
 		// replaced, new servers get the names of the lost ones, and the hold records those instead.
 		BindsIfReturned: !c.Capabilities().ReplacesVolumes &&
@@ -82,9 +82,9 @@ func (c *Cluster) confirmsNote(last steps.LastRepair) bool {
 	return last.InPlace && listsNodes && len(c.notedLost.Without(c.nodesLostAt(last))) == 0
 }
 
-// isBackupDiscarded tells whether the stores lack the backup of the noted repair. They then know no
-// repair, or only an older one that is undone.
-func isBackupDiscarded(note, onStores steps.LastRepair) bool {
+// areUndoFilesDiscarded tells whether the stores lack the undo files of the noted repair. They then
+// know no repair, or only an older one that is undone.
+func areUndoFilesDiscarded(note, onStores steps.LastRepair) bool {
 	olderAndUndone := onStores.Undone && slices.Contains(note.Earlier, onStores.ID)
 	return onStores.ID == "" || olderAndUndone
 }

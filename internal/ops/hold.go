@@ -37,7 +37,7 @@ func (c *Cluster) argsDuringHold() ([]string, error) {
 		return nil, nil
 	case name == "resume":
 		return state.Scope.Nodes.IDs(), nil
-	case len(args) == 0 && !holdsEntireCluster && slices.Contains(backupCommands, name):
+	case len(args) == 0 && !holdsEntireCluster && slices.Contains(undoCommands, name):
 		return state.Scope.Nodes.IDs(), nil
 	}
 	return args, nil

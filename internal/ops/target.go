@@ -47,8 +47,8 @@ func (r Request) isNewRepair() bool { return r.Command == "recover" || r.Command
 // afterRepair are the commands that are about the last repair.
 var afterRepair = []string{"resume", "status", "undo", "clean", "discard", "deleted-rows"}
 
-// backupCommands are the commands about the backup of a repair.
-var backupCommands = []string{"status", "undo", "discard"}
+// undoCommands are the commands about the undo files of a repair.
+var undoCommands = []string{"status", "undo", "discard"}
 
 // Env is what a Cluster needs of the running program.
 type Env struct {

@@ -41,8 +41,8 @@ func (h withoutNewlines) Write(text []byte) (int, error) {
 
 func hashMember(hash string) []byte { return []byte(`"hash":"` + hash + `"`) }
 
-// Write writes the plan file. A loaded plan keeps its bytes until Seal, because results and backups
-// refer to it by its hash.
+// Write writes the plan file. A loaded plan keeps its bytes until Seal, because results and undo
+// files refer to it by its hash.
 func (p *Plan) Write(w io.Writer) error {
 	switch {
 	case p.source != nil:

@@ -11,7 +11,7 @@ import (
 // Options are the planner's input besides the reports: the operator's decisions, and the results of
 // earlier steps of the repair.
 type Options struct {
-	PlanID string // names the plan, its fence and its backups
+	PlanID string // names the plan, its fence and its undo files
 	Tool   string // version of this tool
 	Made   string // RFC 3339
 

@@ -119,7 +119,7 @@ func newDriver(stores []rpc.Client, o ClusterOptions) *driver {
 
 // Cluster repairs the stores of a cluster. It combines the commands `collect`, `plan`, `apply`,
 // `verify` and `release`. After a crash or a cut link, the same call continues, on any machine:
-// every store that it has begun to change has the plan in its backup.
+// every store that it has begun to change has the plan in its undo files.
 func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*ClusterResult, error) {
 	if err := o.DeletedRows.Check(); err != nil {
 		return nil, err

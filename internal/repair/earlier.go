@@ -14,8 +14,8 @@ import (
 // An operator may run the same command twice. The driver then continues the earlier repair if it
 // was interrupted, and changes nothing if it is finished.
 
-// findPlanToContinue returns the plan that is given, or that of an interrupted run in the backups
-// of fenced stores; nil if there is none.
+// findPlanToContinue returns the plan that is given, or that of an interrupted run in the undo
+// files of fenced stores; nil if there is none.
 func (d *driver) findPlanToContinue(ctx context.Context) (p *plan.Plan, err error) {
 	if p := d.options.Given; p != nil {
 		d.options.Plan.ToTS = p.ToTS
@@ -79,7 +79,7 @@ func (d *driver) detectFinishedRepair(ctx context.Context) error {
 		func(ctx context.Context, i int, s *clusterStore) error {
 			part, e := p.Store(s.StoreID), s.earlier
 			if part.Idle() && e.PlanID == "" {
-				// An idle store may have no backup. It must then be as it was before the plan.
+				// An idle store may have no undo files. It must then be as it was before the plan.
 				e = agent.Earlier{PlanID: p.PlanID, After: part.Fingerprint}
 			}
 			current, err := agent.Fingerprint.Of(ctx, s, rpc.Empty{})

@@ -13,7 +13,7 @@ import (
 
 // region-meta is the database in PD's data directory that has the descriptors of all regions. PD
 // rejects a region whose epoch is older than the one stored there. So a repair moves region-meta of
-// the given PD directories into a backup, and undo moves it back.
+// the given PD directories into undo files, and undo moves it back.
 //
 // region-meta is only a cache, so a failed move does not fail the repair. resume later finds out
 // whether the old descriptors are in the way.

@@ -71,7 +71,7 @@ func (d *driver) totals() *agent.Totals {
 			rewind = *m.Result.Rewind
 		}
 		rewind.RepairID, rewind.PlanID = m.Result.RepairID, m.Result.RepairID
-		rewind.Backup = m.Result.Backup
+		rewind.UndoDir = m.Result.UndoDir
 		problems = append(problems, m.Result.Problems...)
 	}
 	if r.Loss != nil {

@@ -46,8 +46,8 @@ type Options struct {
 // Participant is one store of a Run, with its planned change.
 // Three flags of Prepared steer the run:
 //   - Changes: the store has something left to write.
-//   - Begun: the store has the backup of this repair. Before the step "fence", that means that an
-//     earlier run has begun the repair, and this run continues it.
+//   - Begun: the store has the undo files of this repair. Before the step "fence", that means that
+//     an earlier run has begun the repair, and this run continues it.
 //   - StayFenced: the operator repairs the stores one by one, and removes the fences later with the
 //     command release.
 type Participant struct {

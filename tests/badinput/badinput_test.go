@@ -66,7 +66,7 @@ type outcome struct {
 	dumpErr         error
 	reset           error
 	state           string
-	written         string // what a reset that failed has changed, besides backup and fence
+	written         string // what a reset that failed has changed, besides undo files and fence
 }
 
 func newLab(t *testing.T) *lab {

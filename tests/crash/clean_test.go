@@ -25,8 +25,8 @@ import (
 )
 
 // moving is a directory from which clean takes something away, and everything that has to hold of
-// every state in between: nothing else is touched, what goes is in its place or whole in the
-// backup, a rerun ends clean, undo ends as before.
+// every state in between: nothing else is touched, what goes is in its place or whole in the undo
+// files, a rerun ends clean, undo ends as before.
 type moving struct {
 	t      *testing.T
 	before *vfs.MemFS
@@ -170,8 +170,8 @@ func (w *moving) examine(label string, live *vfs.MemFS) {
 // restarted is what a start that the fence stops writes.
 const restarted = "# written by a start that was stopped\n"
 
-// whole: nothing but what goes has changed, and that is in one piece where it was or in the backup;
-// so is what a start has written.
+// whole: nothing but what goes has changed, and that is in one piece where it was or in the undo
+// files; so is what a start has written.
 func (w *moving) whole(label string, mem *vfs.MemFS, also string) {
 	all, err := tree(mem, dataDir)
 	must(w.t, err)
@@ -277,7 +277,7 @@ func (w *moving) takesBack(label string, mem *vfs.MemFS, also string) {
 		}
 		return
 	}
-	if d := differ(withoutHarmless(withoutBackups(is)), w.tree); d != "" {
+	if d := differ(withoutHarmless(withoutUndoFiles(is)), w.tree); d != "" {
 		w.t.Errorf("%s: %s", label, d)
 	}
 	w.whole(label, mem, also)
@@ -479,7 +479,7 @@ func TestCleanPDStartedInBetween(t *testing.T) {
 	if err != nil || res.State != commit.StateDone || len(res.Dirs[0].WrittenAgain) != 1 {
 		t.Fatalf("%+v, %v", res, err)
 	}
-	if got, err := content(half, res.Dirs[0].Backup+"/files/region-meta/CURRENT"); err != nil ||
+	if got, err := content(half, res.Dirs[0].UndoDir+"/files/region-meta/CURRENT"); err != nil ||
 		string(got) != string(old) {
 		t.Errorf("the old CURRENT is %q, %v", got, err)
 	}

@@ -33,8 +33,8 @@ type machine struct {
 	failed []uint64
 	ts     mvcc.TS
 	before *vfs.MemFS
-	// sums are the digests of each store before and after, trees what is there after, without
-	// backups.
+	// sums are the digests of each store before and after, trees what is there after, without undo
+	// files.
 	old, repaired map[string]string
 	trees         map[string]map[string]string
 }
@@ -79,7 +79,7 @@ func newMachine(t *testing.T, name string, dirs []string, failed []uint64, ts mv
 		must(t, err)
 		files, err := tree(after, d)
 		must(t, err)
-		m.repaired[d], m.trees[d] = sum, withoutBackups(files)
+		m.repaired[d], m.trees[d] = sum, withoutUndoFiles(files)
 		if sum == m.old[d] {
 			t.Fatalf("%s is not changed", d)
 		}
@@ -152,7 +152,7 @@ func (m *machine) examine(t *testing.T, label string, fs *vfs.MemFS) (begun, rel
 		must(t, err)
 		// A store that the first run had not come to is written at another time, which stands in
 		// its tables.
-		if diff := differ(withoutHarmless(withoutBackups(files)), m.trees[d]); diff != "" &&
+		if diff := differ(withoutHarmless(withoutUndoFiles(files)), m.trees[d]); diff != "" &&
 			began[d] {
 			t.Errorf("%s: after a rerun, %s: %s", label, d, diff)
 		}

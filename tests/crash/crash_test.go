@@ -140,9 +140,9 @@ func TestCrashForeignPanicMark(t *testing.T) {
 	w.cutPower(w.discardVerb("discard", w.after), 5)
 }
 
-// A file system without hard links: the backup is copies, which can be cut off in the middle. The
-// original is gone when an engine that ignored the fence has purged it: then the copy is all there
-// is.
+// A file system without hard links: the undo files are copies, which can be cut off in the middle.
+// The original is gone when an engine that ignored the fence has purged it: then the copy is all
+// there is.
 func TestCrashWithoutLinks(t *testing.T) {
 	fixtures.Long(t)
 	w := newWorld(t, withoutLinks)

@@ -68,7 +68,7 @@ func (d disk) fenced() bool {
 }
 
 // attributes: TiKV's user has to be able to open every file of the store, those of the repair too;
-// and what the backup saves are links, which take no space.
+// and what the undo files save are links, which take no space.
 func (d disk) attributes(label string) {
 	d.t.Helper()
 	names, err := filepath.Glob(filepath.Join(d.dir, "db", "*"))
@@ -173,8 +173,8 @@ func TestCrashOnDisk(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				if diff := differ(withoutHarmless(withoutBackups(got)),
-					withoutBackups(oldTree)); diff != "" {
+				if diff := differ(withoutHarmless(withoutUndoFiles(got)),
+					withoutUndoFiles(oldTree)); diff != "" {
 					t.Errorf("%s: %s", label, diff)
 				}
 				continue

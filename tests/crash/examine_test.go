@@ -22,12 +22,12 @@ import (
 
 // state is what a directory looks like from outside.
 type state struct {
-	all    map[string]string // every file
-	store  map[string]string // without backups
-	sum    string            // digest
-	mark   bool              // a panic_mark_file is there: TiKV does not start
-	fenced bool              // it is ours
-	backup bool
+	all       map[string]string // every file
+	store     map[string]string // without undo files
+	sum       string            // digest
+	mark      bool              // a panic_mark_file is there: TiKV does not start
+	fenced    bool              // it is ours
+	undoFiles bool
 }
 
 // look reads a state. A TiKV that ignores the fence must find a whole store, before or after:
@@ -39,11 +39,11 @@ func (w *world) look(label string, fs vfs.FS) (state, bool) {
 		w.fail(label, "%v", err)
 		return s, false
 	}
-	s.store = withoutBackups(s.all)
-	s.backup = len(s.all) > len(s.store)
+	s.store = withoutUndoFiles(s.all)
+	s.undoFiles = len(s.all) > len(s.store)
 	// Discard leaves notes on the repair, which no engine reads.
 	maps.DeleteFunc(s.store, func(p, _ string) bool {
-		return strings.HasPrefix(p, journal.BackupRoot+".")
+		return strings.HasPrefix(p, journal.UndoRoot+".")
 	})
 	fence, err := engine.ReadFence(memfs.New(fs), dataDir)
 	if err != nil {
@@ -186,7 +186,7 @@ func (w *world) rerun(label string, mem *vfs.MemFS, s state) {
 			return
 		}
 		if w.stays {
-			// A plan that was taken back is not done by accident: its backup goes first.
+			// A plan that was taken back is not done by accident: its undo files go first.
 			if _, err := undo.Discard(w.fs(mem, &faults{}), dataDir,
 				undo.Options{Force: resets.WithoutRows}); err != nil {
 				w.fail(label, "discard: %v", err)
@@ -237,7 +237,7 @@ func (w *world) takeBack(label string, mem *vfs.MemFS, s state) {
 		return
 	}
 	if err != nil {
-		// Without a backup (not yet made, or dropped) there is nothing to take back. undo must
+		// Without undo files (not yet made, or dropped) there is nothing to take back. undo must
 		// delete the spilled rows, and nothing else.
 		ps, lerr := plans(mem)
 		whole := lerr == nil
@@ -273,7 +273,7 @@ func isDone(fs *vfs.MemFS) bool {
 	return err == nil && len(ps) > 0 && ps[len(ps)-1].J.State == journal.Done
 }
 
-// needed tells whether there is no backup, or one of a repair that is not finished.
+// needed tells whether there are no undo files, or those of a repair that is not finished.
 func needed(fs *vfs.MemFS) bool {
 	ps, err := plans(fs)
 	if err != nil {
@@ -288,8 +288,8 @@ func needed(fs *vfs.MemFS) bool {
 	return len(ps) == 0
 }
 
-// drop: discard frees the backup of a finished repair and refuses, without a touch, while anybody
-// could need it.
+// drop: discard frees the undo files of a finished repair and refuses, without a touch, while
+// anybody could need them.
 func (w *world) drop(label string, mem *vfs.MemFS, s state) {
 	_, err := undo.Discard(w.fs(mem, &faults{}), dataDir, undo.Options{Force: resets.WithoutRows})
 	n, ok := w.look(label, mem)
@@ -307,10 +307,10 @@ func (w *world) drop(label string, mem *vfs.MemFS, s state) {
 		return
 	}
 	if s.fenced {
-		w.fail(label, "the backup of a fenced store is gone")
+		w.fail(label, "the undo directory of a fenced store is gone")
 	}
-	if n.backup || n.sum != s.sum {
-		w.fail(label, "backup there: %v, store changed: %v", n.backup, n.sum != s.sum)
+	if n.undoFiles || n.sum != s.sum {
+		w.fail(label, "backup there: %v, store changed: %v", n.undoFiles, n.sum != s.sum)
 	}
 	if d := differ(n.store, s.store); d != "" {
 		w.fail(label, "%s", d)

@@ -41,8 +41,8 @@ func withWALDir(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 }
 
 // Each directory of a store can be a file system of its own. Neither a link nor a rename leads from
-// there into the backup; still every operation of a reset, of its rerun and of the undo can be the
-// last one before a power failure.
+// there into the undo files; still every operation of a reset, of its rerun and of the undo can be
+// the last one before a power failure.
 func TestCrashMounts(t *testing.T) {
 	fixtures.Long(t)
 	rewind := func(fixture string) func(*testing.T) option {
@@ -93,7 +93,8 @@ func TestCrashMounts(t *testing.T) {
 	}
 }
 
-// linked: the backup takes no space as long as the old files are there, on whatever mount they lie.
+// linked: the undo files take no space as long as the old files are there, on whatever mount they
+// lie.
 func (w *world) linked() {
 	ps, err := plans(w.after)
 	if err != nil || len(ps) != 1 {
@@ -101,7 +102,7 @@ func (w *world) linked() {
 	}
 	for _, s := range ps[0].J.Saved {
 		if s.Copied {
-			w.t.Errorf("%s is copied to %s", s.Path, s.Backup)
+			w.t.Errorf("%s is copied to %s", s.Path, s.UndoPath)
 		}
 	}
 }

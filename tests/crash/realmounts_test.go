@@ -112,7 +112,7 @@ func TestRealMounts(t *testing.T) {
 
 	m.reset("")
 	m.fill()
-	if _, err := undo.Discard(fsys.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := undo.Discard(fsys.NewOS(), m.dir, m.undoFiles()); err != nil {
 		t.Error(err)
 	}
 	m.free()
@@ -133,13 +133,13 @@ type realStore struct {
 
 func (m *realStore) overrides() engine.Overrides { return engine.Overrides{WALDir: m.wal} }
 
-func (m *realStore) backup() undo.Options {
+func (m *realStore) undoFiles() undo.Options {
 	// So little memory that the records of the write-ahead logs have to go to a disk.
 	return undo.Options{Overrides: m.overrides(), Memory: 64 << 10, TempDir: m.temp,
 		Force: resets.WithoutRows}
 }
 
-// files has the content of the store, and the names of what is in backups.
+// files has the content of the store, and the names of what is in undo files.
 func (m *realStore) files() map[string]string {
 	m.t.Helper()
 	out := map[string]string{}
@@ -174,10 +174,10 @@ func (m *realStore) reset(fullAt string) error {
 
 func (m *realStore) undo(label string, want map[string]string) {
 	m.t.Helper()
-	if _, err := undo.Undo(fsys.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := undo.Undo(fsys.NewOS(), m.dir, m.undoFiles()); err != nil {
 		m.t.Fatalf("%s: undo: %v\nnext: %s", label, err, errs.Next(err))
 	}
-	if _, err := undo.Discard(fsys.NewOS(), m.dir, m.backup()); err != nil {
+	if _, err := undo.Discard(fsys.NewOS(), m.dir, m.undoFiles()); err != nil {
 		m.t.Errorf("%s: discard: %v", label, err)
 	}
 	m.free()

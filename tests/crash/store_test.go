@@ -276,11 +276,11 @@ func content(fs vfs.FS, name string) ([]byte, error) {
 	return io.ReadAll(f)
 }
 
-// inBackup tells whether a path lies in a backup, of which a part can be beside the files that it
-// holds.
-func inBackup(p string) bool {
+// inUndoFiles tells whether a path lies among undo files, some of which can be beside their
+// originals.
+func inUndoFiles(p string) bool {
 	for e := range strings.SplitSeq(p, "/") {
-		if e == journal.BackupRoot || strings.HasPrefix(e, journal.BackupRoot+"-") &&
+		if e == journal.UndoRoot || strings.HasPrefix(e, journal.UndoRoot+"-") &&
 			e != scan.SpillDirName {
 			return true
 		}
@@ -288,11 +288,11 @@ func inBackup(p string) bool {
 	return false
 }
 
-// withoutBackups is what TiKV sees of a tree.
-func withoutBackups(t map[string]string) map[string]string {
+// withoutUndoFiles is what TiKV sees of a tree.
+func withoutUndoFiles(t map[string]string) map[string]string {
 	out := map[string]string{}
 	for p, b := range t {
-		if !inBackup(p) {
+		if !inUndoFiles(p) {
 			out[p] = b
 		}
 	}

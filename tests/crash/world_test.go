@@ -46,7 +46,7 @@ const memory = 64 << 20
 type world struct {
 	t                     *testing.T
 	ts                    mvcc.TS
-	before, after         *vfs.MemFS // after: with the backup
+	before, after         *vfs.MemFS // after: with the undo files
 	beforeTree, afterTree map[string]string
 	beforeSum, afterSum   string
 	foreign               string // TiKV's own panic_mark_file, when the store has one
@@ -64,7 +64,7 @@ type world struct {
 	stays, releasing bool
 
 	seen    sync.Map // hash of a tree -> *sync.Once
-	sums    sync.Map // hash of a tree without backups -> digest
+	sums    sync.Map // hash of a tree without undo files -> digest
 	told    sync.Map // what has been reported
 	points  atomic.Int64
 	states  atomic.Int64
@@ -82,7 +82,8 @@ type sample struct {
 type option func(*world)
 
 // purged makes the store one in which an engine that ignored the fence has deleted everything that
-// the rewound store does not refer to: what is left of the old tables and logs is in the backup.
+// the rewound store does not refer to: what is left of the old tables and logs is in the undo
+// files.
 func (w *world) purged() *vfs.MemFS {
 	w.t.Helper()
 	mem := w.after.CrashClone(vfs.CrashCloneCfg{})
@@ -103,7 +104,7 @@ func (w *world) purged() *vfs.MemFS {
 // withForeignMark: TiKV found its data corrupted once and left its own panic_mark_file.
 func withForeignMark(w *world) { w.marked, w.foreign = true, "" }
 
-// withoutLinks: the file system has no hard links, so that the backup is copies.
+// withoutLinks: the file system has no hard links, so that the undo files are copies.
 func withoutLinks(w *world) { w.noLinks = true }
 
 // withEncryption: all files of the store are encrypted.
@@ -154,7 +155,7 @@ func (w *world) whatIs(fs vfs.FS) (map[string]string, string) {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	return withoutBackups(t), sum
+	return withoutUndoFiles(t), sum
 }
 
 func (w *world) fs(mem *vfs.MemFS, f *faults) fsys.FS {
@@ -220,7 +221,7 @@ func (w *world) discardVerb(name string, start *vfs.MemFS) verb {
 		_, err := undo.Discard(fs, dataDir, undo.Options{Force: resets.WithoutRows})
 		return err
 	}, func(s state) string {
-		if s.backup {
+		if s.undoFiles {
 			return "discard reports success, but there is a backup"
 		}
 		return ""

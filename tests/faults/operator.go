@@ -316,13 +316,13 @@ func (p *person) leaveHalfWay(failed screen) bool {
 	return true
 }
 
-// tryRelease types release with the plan in a backup, as someone who is stuck would.
+// tryRelease types release with the plan in undo files, as someone who is stuck would.
 func (p *person) tryRelease() screen {
-	backups := p.dirs()[0] + "/tikv-repair"
-	ids, _ := p.mem.List(backups)
+	undoDirs := p.dirs()[0] + "/tikv-repair"
+	ids, _ := p.mem.List(undoDirs)
 	slices.Sort(ids)
 	for _, id := range slices.Backward(ids) {
-		file := backups + "/" + id + "/plan.json"
+		file := undoDirs + "/" + id + "/plan.json"
 		if _, err := p.mem.Stat(file); err == nil {
 			return p.run(append([]string{"release", "--yes", "--plan", file}, p.dirs()...)...)
 		}

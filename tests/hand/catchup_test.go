@@ -87,7 +87,7 @@ func diverge(t *testing.T, lagging, other string, compose func(mine, theirs *aut
 	return c
 }
 
-// forget drops the backups of a store.
+// forget drops the undo files of a store.
 func forget(t *testing.T, mem vfs.FS, dir string) {
 	t.Helper()
 	list, err := journal.List(memFS(mem), dir)

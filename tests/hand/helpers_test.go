@@ -127,10 +127,10 @@ func undoExactly(t testing.TB, fs vfs.FS, dir string, want map[string]string) {
 	fixtures.SameTree(t, "undo "+dir, tree(t, fs, dir), want)
 }
 
-// tree is every path below a directory with a digest of its content, but our backups.
+// tree is every path below a directory with a digest of its content, but our undo files.
 func tree(t testing.TB, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
-	return fixtures.Tree(t, fs, dir, journal.BackupRoot)
+	return fixtures.Tree(t, fs, dir, journal.UndoRoot)
 }
 
 // content is what a reader finds under each key of each column family.

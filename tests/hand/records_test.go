@@ -36,7 +36,7 @@ func marshal(t *testing.T, m *raft_serverpb.RegionLocalState) []byte {
 }
 
 // A tombstone is the old record with another state. The tables with the region's data are in the
-// backup, since TiKV deletes them.
+// undo files, since TiKV deletes them.
 func TestTombstone(t *testing.T) {
 	for _, c := range []struct {
 		name, dir string
@@ -93,19 +93,19 @@ func TestTombstone(t *testing.T) {
 			}
 			s.Close()
 
-			// TiKV deletes the tables of the gap; what the backup has of them is whole.
+			// TiKV deletes the tables of the gap; what the undo files have of them is whole.
 			saved := map[string]string{}
 			plans, err := journal.List(memFS(mem), c.dir)
 			must(t, err)
 			for _, f := range plans[0].J.Saved {
-				saved[mem.PathJoin(c.dir, f.Path)] = mem.PathJoin(c.dir, f.Backup)
+				saved[mem.PathJoin(c.dir, f.Path)] = mem.PathJoin(c.dir, f.UndoPath)
 			}
 			for _, p := range tables {
 				old, err := fsys.ReadFile(memFS(mem), p, fsys.LargeFile)
 				must(t, err)
 				kept, err := fsys.ReadFile(memFS(mem), saved[p], fsys.LargeFile)
 				if err != nil || !bytes.Equal(old, kept) {
-					t.Errorf("%s is not in the backup: %v", p, err)
+					t.Errorf("%s is not in the undo directory: %v", p, err)
 				}
 			}
 			if c.name == "single-levels" && len(tables) == 0 {

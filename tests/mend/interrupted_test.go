@@ -52,7 +52,7 @@ func TestInterrupted(t *testing.T) {
 			if !damages[i].do(t, w) {
 				t.Fatal("the store has no such file")
 			}
-			damaged := fixtures.Tree(t, w.mem, w.dir, journal.BackupRoot)
+			damaged := fixtures.Tree(t, w.mem, w.dir, journal.UndoRoot)
 			raftLost := c.damage == "the raft log is gone"
 			run := func(fs fsys.FS) error {
 				res, err := mends.Run(t.Context(), fs, w.dir,
@@ -87,7 +87,7 @@ func TestInterrupted(t *testing.T) {
 					t.Errorf("undo after write %d: %v\nnext: %s", n, err, errs.Next(err))
 					continue
 				}
-				undone := fixtures.Tree(t, back, w.dir, journal.BackupRoot)
+				undone := fixtures.Tree(t, back, w.dir, journal.UndoRoot)
 				fixtures.SameTree(t, "undo", undone, damaged)
 			}
 			t.Logf("%d writes", writes.Load())

@@ -60,7 +60,7 @@ func TestOldRegionRecords(t *testing.T) {
 		t.Helper()
 		_, err := mends.Run(t.Context(), fixtures.Disk(w.mem), dir, o)
 		must(t, err)
-		must(t, w.mem.RemoveAll(w.path(journal.BackupRoot)))
+		must(t, w.mem.RemoveAll(w.path(journal.UndoRoot)))
 	}
 	before := &world{store{name, dir}, fixtures.Mem(t, name)}
 	log := before.files(t, "db", ".log")[0]

@@ -250,7 +250,7 @@ func TestMend(t *testing.T) {
 }
 
 func (w *world) mended(t *testing.T, d damage, before map[string]string) {
-	damaged := fixtures.Tree(t, w.mem, w.dir, journal.BackupRoot)
+	damaged := fixtures.Tree(t, w.mem, w.dir, journal.UndoRoot)
 	fs := fixtures.Disk(w.mem)
 	raftLost := strings.Contains(d.name, "gone")
 	res, err := mends.Run(t.Context(), fs, w.dir,
@@ -295,7 +295,7 @@ func (w *world) mended(t *testing.T, d damage, before map[string]string) {
 	if err != nil {
 		t.Fatalf("undo: %v\nnext: %s", err, errs.Next(err))
 	}
-	fixtures.SameTree(t, "undo", fixtures.Tree(t, w.mem, w.dir, journal.BackupRoot), damaged)
+	fixtures.SameTree(t, "undo", fixtures.Tree(t, w.mem, w.dir, journal.UndoRoot), damaged)
 }
 
 func (w *world) clone(t testing.TB) *world {

@@ -216,7 +216,7 @@ func rewound(t testing.TB, to uint64, discard bool) *world {
 func TestLogsDoNotUndoARewind(t *testing.T) {
 	for _, trace := range []string{"mark", "backup", "data"} {
 		whole := rewound(t, fixtures.Facts(t, "v857-levels").T2, trace == "mark")
-		if trace == "data" { // TiKV has deleted the replaced files, and somebody the backup
+		if trace == "data" { // TiKV has deleted the replaced files, and somebody the undo files
 			repairs, err := journal.List(fixtures.Disk(whole.mem), whole.dir)
 			must(t, err)
 			for _, f := range repairs[0].J.Saved {
@@ -224,7 +224,7 @@ func TestLogsDoNotUndoARewind(t *testing.T) {
 					must(t, whole.mem.Remove(whole.path(f.Path)))
 				}
 			}
-			must(t, whole.mem.RemoveAll(whole.path(journal.BackupRoot)))
+			must(t, whole.mem.RemoveAll(whole.path(journal.UndoRoot)))
 		}
 		want, files := whole.read(t), whole.tables(t)
 		for j := range fixtures.Every(100, 0, (len(files)+2)/3-1) {

@@ -81,6 +81,6 @@ func (w *world) asOlderRelease(t *testing.T) {
 		}
 		b, err := json.Marshal(record)
 		must(t, err)
-		must(t, fsys.WriteFileSync(fs, tx.Backup()+"/plan.json", b, ""))
+		must(t, fsys.WriteFileSync(fs, tx.UndoDir()+"/plan.json", b, ""))
 	}
 }

@@ -225,7 +225,8 @@ func (f *fleet) prove(p *plan.Plan) {
 		}
 		proofs = append(proofs, proof)
 
-		// A journal that the disk does not deliver is no discarded backup.
+		// A journal that the disk does not deliver does not mean that the undo files were
+		// discarded.
 		s.FS = memfs.New(errorfs.Wrap(f.fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if strings.HasSuffix(op.Path, "journal.json") {
 				return syscall.ESTALE

@@ -27,7 +27,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/mends"
 )
 
-// forge leaves no backup, so that the store does not look repaired.
+// forge leaves no undo files, so that the store does not look repaired.
 func forge(t testing.TB, mem *vfs.MemFS, dir string, do func(*regionedit.Edits)) {
 	t.Helper()
 	must(t, edits.Forge(t.Context(), fixtures.Disk(mem), dir, now, func(e *regionedit.Edits) error {

@@ -32,7 +32,7 @@ func withOldRows(t *testing.T) (s subset, values []string) {
 		added, err := many.AddOldRows(fixtures.Disk(s.mem), dir, now)
 		must(t, err)
 		values = append(values, added...)
-		// A repair would copy the preallocated space into its backup, and read the copy back.
+		// A repair would copy the preallocated space into its undo files, and read the copy back.
 		store := open(t, s.mem, dir)
 		last := store.RaftReport.Files[len(store.RaftReport.Files)-1]
 		must(t, store.Close())

@@ -422,20 +422,20 @@ func userKey(t testing.TB, k raftstate.Key) []byte {
 	return user
 }
 
-// tree is fixtures.Tree, with backups on demand.
-func tree(t testing.TB, fs vfs.FS, dir string, backups bool) map[string]string {
+// tree is fixtures.Tree, with undo files on demand.
+func tree(t testing.TB, fs vfs.FS, dir string, undoDirs bool) map[string]string {
 	t.Helper()
-	if backups {
+	if undoDirs {
 		return fixtures.Tree(t, fs, dir, "")
 	}
-	return fixtures.Tree(t, fs, dir, journal.BackupRoot)
+	return fixtures.Tree(t, fs, dir, journal.UndoRoot)
 }
 
-func (s subset) trees(t testing.TB, fs vfs.FS, backups bool) map[string]string {
+func (s subset) trees(t testing.TB, fs vfs.FS, undoDirs bool) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for _, d := range s.survive {
-		maps.Copy(out, tree(t, fs, d, backups))
+		maps.Copy(out, tree(t, fs, d, undoDirs))
 	}
 	return out
 }

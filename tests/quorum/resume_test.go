@@ -61,7 +61,7 @@ func TestResumeFindsTheRepairOfAReturnedStore(t *testing.T) {
 
 	// If the plan is damaged, the stores are still repaired. They must not start as usual.
 	for _, dir := range s.survive {
-		file := fs.PathJoin(journal.BackupDir(fs, dir, "second"), "plan.json")
+		file := fs.PathJoin(journal.UndoDir(fs, dir, "second"), "plan.json")
 		b, err := fsys.ReadFile(fs, file, fsys.LargeFile)
 		must(t, err)
 		b = bytes.ReplaceAll(b, []byte("Tombstone"), []byte("Up"))

@@ -105,7 +105,7 @@ func TestOnlyHeadersAreRead(t *testing.T) {
 		const tail = 4 << 20
 		fs := fixtures.Disk(mem)
 		for _, name := range []string{"plan.json", "result.json"} {
-			file := fs.PathJoin(journal.BackupDir(fs, "/data", "p"), name)
+			file := fs.PathJoin(journal.UndoDir(fs, "/data", "p"), name)
 			text, err := fsys.ReadFile(fs, file, fsys.LargeFile)
 			must(t, err)
 			text = append(text, bytes.Repeat([]byte(" "), tail)...)

@@ -116,7 +116,7 @@ func TestTheSameAndTheNextLineRead(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			i := slices.Index(lines, made[name].rocks)
 			fs := fixtures.Mem(t, name)
-			before := fixtures.Tree(t, fs, dataDir, journal.BackupRoot)
+			before := fixtures.Tree(t, fs, dataDir, journal.UndoRoot)
 			reset(t, fs, name)
 			read(t, fs, "after reset", lines[i:i+2]...)
 			editRegions(t, fs)
@@ -125,7 +125,7 @@ func TestTheSameAndTheNextLineRead(t *testing.T) {
 				_, err := undo.Undo(memfs.New(fs), dataDir, undo.Options{})
 				must(t, err)
 			}
-			fixtures.SameTree(t, "undo", fixtures.Tree(t, fs, dataDir, journal.BackupRoot), before)
+			fixtures.SameTree(t, "undo", fixtures.Tree(t, fs, dataDir, journal.UndoRoot), before)
 		})
 	}
 }

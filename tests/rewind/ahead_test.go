@@ -45,7 +45,7 @@ func TestResetWithoutQuestion(t *testing.T) {
 					return nil
 				}))), dataDir, o)
 			res.Seconds, res.SecondsVerifying = 0, 0
-			return res, fixtures.Tree(t, mem, dataDir, journal.BackupRoot)
+			return res, fixtures.Tree(t, mem, dataDir, journal.UndoRoot)
 		}
 		want, wantTree := run(true)
 		got, tree := run(false)

@@ -197,10 +197,10 @@ func differ(got, want content) string {
 	return strings.Join(out, "\n")
 }
 
-// tree is every path below a directory with a digest of its content, but our backups.
+// tree is every path below a directory with a digest of its content, but our undo files.
 func tree(t testing.TB, fs vfs.FS, dir string) map[string]string {
 	t.Helper()
-	return fixtures.Tree(t, fs, dir, journal.BackupRoot)
+	return fixtures.Tree(t, fs, dir, journal.UndoRoot)
 }
 
 // readOnly lets nothing be written, and tells what tried to.

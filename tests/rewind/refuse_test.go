@@ -161,7 +161,7 @@ func TestRefusals(t *testing.T) {
 }
 
 // The mark that TiKV leaves when it finds its data corrupted stops the rewind; accepted, it
-// survives in the backup and undo puts it back.
+// survives in the undo files and undo puts it back.
 func TestForeignPanicMark(t *testing.T) {
 	ts := named(t, "single-levels")[1]
 	mem := fixtures.Mem(t, "single-levels")
@@ -179,10 +179,10 @@ func TestForeignPanicMark(t *testing.T) {
 		if ok, err := fsys.Exists(fs, mark); ok || err != nil {
 			t.Errorf("mark %q: after the reset there is still a mark: %v", text, err)
 		}
-		saved := fs.PathJoin(res.Backup, engine.PanicMark)
+		saved := fs.PathJoin(res.UndoDir, engine.PanicMark)
 		if kept, err := fsys.ReadFile(fs, saved, fsys.SmallFile); err != nil ||
 			string(kept) != text {
-			t.Errorf("mark %q: in the backup: %q, %v", text, kept, err)
+			t.Errorf("mark %q: in the undo directory: %q, %v", text, kept, err)
 		}
 		s := open(t, fs, dataDir)
 		same(t, "rows", dump(t, s, mvcc.MaxTS), fixtures.ExpectAt(t, "single-levels", uint64(ts)))

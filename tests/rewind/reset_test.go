@@ -312,9 +312,9 @@ func TestDryRunTellsTheTruth(t *testing.T) {
 			var shown *agent.Preview
 			o.Preview = func(r *agent.Result) { shown = r.Preview }
 			real := reset(t, fixtures.Disk(mem), dataDir, o)
-			dry.State, dry.Seconds, dry.RepairID, dry.Backup = real.State, real.Seconds,
+			dry.State, dry.Seconds, dry.RepairID, dry.UndoDir = real.State, real.Seconds,
 				real.RepairID,
-				real.Backup
+				real.UndoDir
 			dry.Problems, real.Problems = nil, nil
 			if *noSlices(dry) != *noSlices(real) {
 				t.Errorf("%s at %s: dry run %+v\nreal %+v", name, ts, dry, real)

@@ -143,7 +143,7 @@ func TestOnDisk(t *testing.T) {
 		s := open(t, fs, dir)
 		same(t, name, dump(t, s, mvcc.MaxTS), fixtures.ExpectAt(t, name, uint64(at)))
 		closing(t, s)
-		// Every name with its size, mode and time, the backup's included.
+		// Every name with its size, mode and time, also those of the undo files.
 		stamp := func() map[string]string {
 			out := map[string]string{}
 			var walk func(string)

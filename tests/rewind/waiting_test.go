@@ -16,9 +16,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/resets"
 )
 
-// Files that wait in snap/ and import/: what holds something above T is moved into the backup and
-// comes back with undo; what does not stays. The tables are the store's own write-CF table under
-// the names that TiKV gives to received snapshots and uploads.
+// Files that wait in snap/ and import/: what holds something above T is moved into the undo files
+// and comes back with undo; what does not stays. The tables are the store's own write-CF table
+// under the names that TiKV gives to received snapshots and uploads.
 func TestWaitingFilesAboveTAreSetAside(t *testing.T) {
 	fs := fixtures.Disk(fixtures.Mem(t, "single-levels"))
 	table, err := fsys.ReadFile(fs, "/data/db/000162.sst", fsys.LargeFile)

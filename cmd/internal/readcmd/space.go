@@ -12,7 +12,7 @@ import (
 )
 
 // printSpace shows how to get disk space back, and deletes nothing. For each store it lists the
-// files that can be deleted now, the backups of repairs, and estimates of what TiKV frees later.
+// files that can be deleted now, the undo files of repairs, and estimates of what TiKV frees later.
 //
 // dirs may include directories of PD. They give the GC safe point, and show whether GC has stalled.
 // Their disks are listed after those of the stores.
@@ -51,14 +51,14 @@ func (a *App) printSpace(dirs []string) error {
 		if r.Bytes > 0 && !r.Running {
 			d.Next("To delete these files: `clean --space %D`", r.Dir)
 		}
-		for _, backup := range r.Backups {
+		for _, undoFiles := range r.UndoFiles {
 			neededBy := "nothing"
-			if backup.State == "done" {
+			if undoFiles.State == "done" {
 				neededBy = "undo"
 			}
 			d.Line("%s: undo files that %s needs. To delete them: %s",
-				humanize.Bytes(uint64(backup.Bytes)),
-				neededBy, backup.Advice)
+				humanize.Bytes(uint64(undoFiles.Bytes)),
+				neededBy, undoFiles.Advice)
 		}
 		addEstimates(&d, r, pdReport != nil, isKnown)
 		// A stalled GC is worth a word only if a store has versions that GC could delete.
@@ -125,8 +125,8 @@ func (a *App) findSpaceOfPD(dirs []string) (reports []*diskusage.Report) {
 			continue
 		}
 		r := &diskusage.Report{Dir: o.Dir(), Disks: []*diskusage.Disk{},
-			Groups:  []*diskusage.Group{},
-			Backups: []diskusage.Backup{}}
+			Groups:    []*diskusage.Group{},
+			UndoFiles: []diskusage.UndoFiles{}}
 		for _, disk := range o.Answer {
 			r.Disks = append(r.Disks, &diskusage.Disk{Dir: disk.Dir, Free: disk.Free})
 		}

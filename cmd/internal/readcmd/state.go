@@ -16,10 +16,10 @@ import (
 
 // This file finds out how far the repair of a cluster has come. The operator may name only one
 // store, while the repair is unfinished on another. So the tool also reads the journals of the
-// other stores, whose places the backups have recorded.
+// other stores, whose places the undo files have recorded.
 
 // Survey returns the status of the given directories, followed by that of the other stores of their
-// repairs. It does not log in to a host only because a backup names it. So it asks another store
+// repairs. It does not log in to a host only because undo files name it. So it asks another store
 // only if that is on this machine, or belongs to the deployment (a.Nodes).
 func (a *App) Survey(ctx context.Context, given []term.Store,
 	detail undo.Detail) []*undo.DirStatus {
@@ -27,13 +27,13 @@ func (a *App) Survey(ctx context.Context, given []term.Store,
 	return a.survey(ctx, given, anyHost, detail)
 }
 
-// StateOnAllHosts is State for undo and discard. These log in to the hosts that a backup names.
+// StateOnAllHosts is State for undo and discard. These log in to the hosts that undo files name.
 func (a *App) StateOnAllHosts(ctx context.Context, given []term.Store) undo.State {
 	const anyHost = true
 	return undo.StateOf(a.survey(ctx, given, anyHost, undo.Brief))
 }
 
-// survey does the work of Survey. If anyHost is set, it logs in to each host that a backup names.
+// survey does the work of Survey. If anyHost is set, it logs in to each host that undo files name.
 func (a *App) survey(ctx context.Context, given []term.Store, anyHost bool,
 	detail undo.Detail) []*undo.DirStatus {
 	// A directory on this machine has no session.

@@ -16,9 +16,9 @@ import (
 
 // Clean returns the preview of the command clean, which removes obstacles to a restart. Its changes
 // are of four kinds:
-//   - It moves last_tikv.toml of a store into the backup. The preview lists the settings that are
-//     lost with the file.
-//   - It moves region-meta, PD's cache of regions, into the backup. The preview compares these
+//   - It moves last_tikv.toml of a store into the undo files. The preview lists the settings that
+//     are lost with the file.
+//   - It moves region-meta, PD's cache of regions, into the undo files. The preview compares these
 //     regions with those of the stores.
 //   - If an encrypted store was moved, file.dict has its keys under the old path (Dir.KeysFrom).
 //     clean registers them under the new path.
@@ -73,7 +73,7 @@ func movesNothing(d *clean.Dir) bool {
 	return (d.KeysFrom != "" || d.LinkedFiles > 0) && d.Settings == nil && d.SetAside == nil
 }
 
-// movedName names the file or directory that clean moves into the backup.
+// movedName names the file or directory that clean moves into the undo files.
 func movedName(d *clean.Dir) string {
 	if d.Kind == "pd" {
 		return cmp.Or(strings.Join(d.SetAside, " and "), "region-meta")
@@ -264,7 +264,7 @@ func CleanEnd(res *clean.Result) *term.Doc {
 			Line("`undo %D`", mapSlice(written, dirOf))
 	}
 	for _, dir := range written {
-		d.Verbose().Line("The undo files are in %s", dir.Backup)
+		d.Verbose().Line("The undo files are in %s", dir.UndoDir)
 	}
 	if slices.ContainsFunc(written, func(d *clean.Dir) bool { return d.Kind == "pd" }) {
 		d.Section("For the other steps with PD, before you start TiKV:").

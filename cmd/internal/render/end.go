@@ -242,18 +242,18 @@ func (r CommandInfo) ApplyEnd(p *plan.Plan, res *agent.Result,
 		d.Section("The store stays fenced until all stores of the plan are done. Then, on each "+
 			"store:").Line("`release --plan %F %D RESULT…`", planFile, dir)
 		d.Line("RESULT… are the results, or the data directories, of the other stores. That of "+
-			"this store is %s", cmp.Or(resultFile, res.Backup+"/result.json"))
+			"this store is %s", cmp.Or(resultFile, res.UndoDir+"/result.json"))
 	} else if p.Busy() == 1 && len(p.Stores) > 1 { // Busy counts the stores that the plan changes
 		d.Section("The plan changes no other store, so this one has no fence now. If apply has "+
 			"fenced the others, run on each:").Line("`release --plan %F DIR %F`", planFile,
-			cmp.Or(resultFile, res.Backup+"/result.json"))
+			cmp.Or(resultFile, res.UndoDir+"/result.json"))
 	}
 	return d
 }
 
 func addUndoStep(d *term.Doc, res *agent.Result, dir string) {
 	d.Section("To revert the change, until you start TiKV:").Line("`undo %D`", dir)
-	d.Verbose().Line("The undo files are in %s", res.Backup)
+	d.Verbose().Line("The undo files are in %s", res.UndoDir)
 }
 
 // StoreEnd returns the closing lines of mend, and of the commands that edit single regions.

@@ -212,7 +212,7 @@ func addStoreFields(d *term.Doc, s *describe.Inspection) {
 	d.Field("regions", "%s", regionCounts(s.Regions))
 	d.Field("newest commit", "%s", stampText(s.Newest, s.NewestTime))
 	addLockFields(d, s.Locks)
-	for _, k := range s.Backups {
+	for _, k := range s.UndoFiles {
 		d.Field("repair", "%s, %s, begun %s, undo files of %s", k.PlanID, k.State, k.Started,
 			size(k.Bytes))
 	}

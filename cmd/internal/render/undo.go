@@ -42,7 +42,7 @@ func UndoEnd(all []Undone) *term.Doc {
 		case b.hasFailed():
 			d.Line("%s: %s", dirs, b.Notes[0])
 			continue
-		case b.Unchanged && b.State == "": // the store has no backup of this repair
+		case b.Unchanged && b.State == "": // the store has no undo files of this repair
 			d.Line("Nothing to do: %s has changed nothing on %s.", b.RepairID, dirs)
 			continue
 		case b.Unchanged:

@@ -17,8 +17,7 @@ import (
 // store 2 the only peer of the rest.
 
 // readSurvivors returns the stores that were left at the last recovery from lost stores, as the
-// backup of that repair has them. It returns nil if there is no such backup, or if it cannot be
-// read.
+// undo files of that repair have them. It returns nil if these files are missing or unreadable.
 func (c *checker) readSurvivors() (ids []uint64) {
 	all, _ := journal.List(c.store.FS, c.store.Layout.Dir)
 	for _, tx := range slices.Backward(all) {
@@ -48,9 +47,9 @@ func (c *checker) readSurvivors() (ids []uint64) {
 }
 
 // mayHaveOthers tells whether the cluster may have another store, even if no live region here names
-// one. If there is a backup of recover, its list of surviving stores decides. Otherwise the epochs
-// do. In a cluster that has always had one store, no region has changed its peers, so each conf_ver
-// is still 1.
+// one. If there are undo files of recover, their list of surviving stores decides. Otherwise the
+// epochs do. In a cluster that has always had one store, no region has changed its peers, so each
+// conf_ver is still 1.
 func (c *checker) mayHaveOthers() bool {
 	if ids := c.readSurvivors(); ids != nil {
 		return len(ids) > 1

@@ -32,7 +32,7 @@ func survive(p *patient) {
 	p.commit(ops...)
 }
 
-// recovered leaves the backup of a recovery that these stores have survived.
+// recovered leaves the undo files of a recovery that these stores have survived.
 func (p *patient) recovered(state string, stores ...uint64) {
 	var list []string
 	for _, id := range stores {

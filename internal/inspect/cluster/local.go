@@ -202,8 +202,8 @@ func (l *Local) hashSSTList() uint64 {
 func (l *Local) describeReplicas(ahead map[uint64]*replay.Ahead,
 	findBlank bool) (out []Replica, err error) {
 	s := l.store
-	// The backups show which replicas an earlier mend has kept with gaps. Ignore an error: the
-	// backups may belong to another user.
+	// The undo files show which replicas an earlier mend has kept with gaps. Ignore an error: the
+	// undo files may belong to another user.
 	repairs, _ := journal.List(s.FS, s.Layout.Dir)
 	mended, err := s.Mended(repairs)
 	if err != nil {

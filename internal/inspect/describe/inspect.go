@@ -21,24 +21,24 @@ import (
 
 // Inspection describes a data directory.
 type Inspection struct {
-	Dir        string         `json:"dir"`
-	Kind       string         `json:"kind"` // "tikv"
-	ClusterID  uint64         `json:"cluster_id"`
-	StoreID    uint64         `json:"store_id"`
-	APIVersion string         `json:"api_version"`
-	RawData    scan.RawMode   `json:"raw_data"`
-	Line       scan.Line      `json:"rocksdb_line"`
-	KV         Database       `json:"kv_db"`
-	Raft       RaftInfo       `json:"raft_store"`
-	Titan      *TitanInfo     `json:"titan,omitempty"`
-	Regions    RegionSummary  `json:"regions"`
-	Newest     mvcc.TS        `json:"newest_commit_ts"`
-	NewestTime string         `json:"newest_commit_time,omitempty"`
-	Locks      LockSummary    `json:"locks"`
-	PanicMark  *PanicMarkInfo `json:"panic_mark,omitempty"`
-	Backups    []BackupInfo   `json:"backups"`
-	Migrating  string         `json:"migrating_raft,omitempty"`
-	Warnings   []string       `json:"warnings"`
+	Dir        string          `json:"dir"`
+	Kind       string          `json:"kind"` // "tikv"
+	ClusterID  uint64          `json:"cluster_id"`
+	StoreID    uint64          `json:"store_id"`
+	APIVersion string          `json:"api_version"`
+	RawData    scan.RawMode    `json:"raw_data"`
+	Line       scan.Line       `json:"rocksdb_line"`
+	KV         Database        `json:"kv_db"`
+	Raft       RaftInfo        `json:"raft_store"`
+	Titan      *TitanInfo      `json:"titan,omitempty"`
+	Regions    RegionSummary   `json:"regions"`
+	Newest     mvcc.TS         `json:"newest_commit_ts"`
+	NewestTime string          `json:"newest_commit_time,omitempty"`
+	Locks      LockSummary     `json:"locks"`
+	PanicMark  *PanicMarkInfo  `json:"panic_mark,omitempty"`
+	UndoFiles  []UndoFilesInfo `json:"backups"`
+	Migrating  string          `json:"migrating_raft,omitempty"`
+	Warnings   []string        `json:"warnings"`
 	// Unreadable lists the parts that could not be read, with the reason. The numbers of such a
 	// part are zero.
 	Unreadable []string `json:"unreadable"`
@@ -133,8 +133,8 @@ type PanicMarkInfo struct {
 	Text   string `json:"text,omitempty"`
 }
 
-// BackupInfo describes the backup of one repair.
-type BackupInfo struct {
+// UndoFilesInfo describes the undo files of one repair.
+type UndoFilesInfo struct {
 	PlanID  string `json:"plan_id"`
 	Command string `json:"verb"`
 	State   string `json:"state"`
@@ -151,7 +151,7 @@ func Inspect(s *scan.Store) *Inspection {
 		APIVersion: s.Ident.APIVersion.String(),
 		Line:       s.Line(), KV: describeKV(s), Regions: regionSummary(s),
 		Migrating: l.Migrating,
-		Backups:   []BackupInfo{}, Warnings: append([]string{}, l.Warnings...),
+		UndoFiles: []UndoFilesInfo{}, Warnings: append([]string{}, l.Warnings...),
 		Unreadable: []string{},
 	}
 	noteError := func(part string, err error) {
@@ -184,8 +184,8 @@ func Inspect(s *scan.Store) *Inspection {
 	txs, err := journal.List(s.FS, l.Dir)
 	noteError("undo files", err)
 	for _, t := range slices.DeleteFunc(txs, (*journal.Tx).IsOnlyRecord) {
-		in.Backups = append(in.Backups, BackupInfo{t.J.PlanID, t.J.Command, string(t.J.State),
-			t.J.Started, t.Bytes()})
+		in.UndoFiles = append(in.UndoFiles, UndoFilesInfo{t.J.PlanID, t.J.Command,
+			string(t.J.State), t.J.Started, t.Bytes()})
 	}
 	return in
 }

@@ -67,7 +67,7 @@ func TestInspectEveryStore(t *testing.T) {
 					len(in.KV.CFs[0].Levels) == 0 {
 					t.Errorf("%s: %+v", dir, in)
 				}
-				if len(in.KV.WAL.Problems) > 0 || in.PanicMark != nil || len(in.Backups) > 0 {
+				if len(in.KV.WAL.Problems) > 0 || in.PanicMark != nil || len(in.UndoFiles) > 0 {
 					t.Errorf("%s: %+v", dir, in)
 				}
 				if in.Raft.Regions < in.Regions.Total-in.Regions.ByState["Tombstone"] ||

@@ -25,8 +25,8 @@ type Reports []*Report
 // updates both.
 func (all Reports) Spell(spell hint.Speller) {
 	for _, r := range all {
-		for i := range r.Backups {
-			spell.Respell(&r.Backups[i].Advice, &r.Backups[i].Next)
+		for i := range r.UndoFiles {
+			spell.Respell(&r.UndoFiles[i].Advice, &r.UndoFiles[i].Next)
 		}
 		problem.Spell(spell, r.Kept)
 		if r.GC != nil {

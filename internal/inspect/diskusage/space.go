@@ -66,8 +66,8 @@ type Disk struct {
 	device vfs.DeviceID
 }
 
-// Backup is the backup of a finished repair.
-type Backup struct {
+// UndoFiles describes the undo files of a finished repair.
+type UndoFiles struct {
 	RepairID string `json:"repair_id"`
 	State    string `json:"state"`
 	Bytes    int64  `json:"bytes"`
@@ -78,11 +78,11 @@ type Backup struct {
 
 // Report says what can be deleted from a store.
 type Report struct {
-	Dir     string   `json:"dir"`
-	Bytes   int64    `json:"bytes"` // of all groups
-	Disks   []*Disk  `json:"disks"`
-	Groups  []*Group `json:"groups"`
-	Backups []Backup `json:"backups"`
+	Dir       string      `json:"dir"`
+	Bytes     int64       `json:"bytes"` // of all groups
+	Disks     []*Disk     `json:"disks"`
+	Groups    []*Group    `json:"groups"`
+	UndoFiles []UndoFiles `json:"backups"`
 	// Running: TiKV runs on the store.
 	Running bool `json:"running,omitempty"`
 	// Skipped is the reason why most kinds of files were not looked for; empty: all were.
@@ -110,8 +110,8 @@ type finder struct {
 	fs fsys.FS
 	l  *engine.Layout
 	r  *Report
-	// used has the paths that must stay: addBackups adds those that an undo needs, and addDataFiles
-	// the SSTs with the only copy of rows.
+	// used has the paths that must stay: addUndoFiles adds those that an undo needs, and
+	// addDataFiles the SSTs with the only copy of rows.
 	used map[string]bool
 }
 
@@ -121,7 +121,7 @@ type finder struct {
 // no data.
 func Find(fs fsys.FS, l *engine.Layout, o Options) (*Report, error) {
 	f := &finder{fs: fs, l: l, used: map[string]bool{}, r: &Report{Dir: l.Dir, Disks: []*Disk{},
-		Groups: []*Group{}, Backups: []Backup{}}}
+		Groups: []*Group{}, UndoFiles: []UndoFiles{}}}
 	f.addDisks()
 	isPlaceholder := func(n string) bool { return n == "space_placeholder_file" }
 	if err := f.addFiles(Placeholder, isPlaceholder, l.Dir, l.RaftDir); err != nil {
@@ -133,7 +133,7 @@ func Find(fs fsys.FS, l *engine.Layout, o Options) (*Report, error) {
 	}, f.databaseDirs()...); err != nil {
 		return nil, err
 	}
-	unfinished, err := f.addBackups()
+	unfinished, err := f.addUndoFiles()
 	if err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func Find(fs fsys.FS, l *engine.Layout, o Options) (*Report, error) {
 		if err := f.estimateRunning(o); err != nil {
 			return nil, err
 		}
-	case f.r.Skipped != "": // addBackups has met an unreadable journal
+	case f.r.Skipped != "": // addUndoFiles has met an unreadable journal
 	case unfinished != "":
 		f.r.Skipped = "repair " + unfinished + " is unfinished and may need the other files"
 	case l.Migrating != "":
@@ -240,8 +240,8 @@ func (f *finder) addGroup(kind Kind, dir string, fits func(name string) bool) er
 	return nil
 }
 
-// addBackups lists the backups. It returns the id of an unfinished repair, or "".
-func (f *finder) addBackups() (unfinished string, err error) {
+// addUndoFiles lists the undo files. It returns the id of an unfinished repair, or "".
+func (f *finder) addUndoFiles() (unfinished string, err error) {
 	fence, err := engine.ReadFence(f.fs, f.l.Dir)
 	if err != nil {
 		return "", err
@@ -272,13 +272,13 @@ func (f *finder) addBackups() (unfinished string, err error) {
 		if t.J.PlanID == unfinished || t.IsOnlyRecord() {
 			continue
 		}
-		b := Backup{RepairID: t.J.PlanID, State: string(t.J.State),
+		b := UndoFiles{RepairID: t.J.PlanID, State: string(t.J.State),
 			Advice: hint.Say("`discard --plan-id %s %D`", t.J.PlanID, f.l.Dir)}
 		b.Next = b.Advice.String()
 		if b.Bytes, err = t.Frees(); err != nil {
 			return "", err
 		}
-		f.r.Backups = append(f.r.Backups, b)
+		f.r.UndoFiles = append(f.r.UndoFiles, b)
 	}
 	return unfinished, nil
 }

@@ -76,7 +76,7 @@ func verifyStore(j job, ctx context.Context, o VerifyArgs) (v verifyAnswer, err 
 	// After an earlier rewind to a time before t, the store has nothing newer than t either. But it
 	// lacks versions of t, and reset cannot bring them back. before is that problem, or nil.
 	before, err := agent.RewoundBefore(s, t)
-	// That test reads the backups of earlier repairs. If it meets damage, the result is still
+	// That test reads the undo files of earlier repairs. If it meets damage, the result is still
 	// printed, and FailWith fails the run at its end.
 	unread := errs.Unreadable(err)
 	if unread {
@@ -98,11 +98,11 @@ func verifyStore(j job, ctx context.Context, o VerifyArgs) (v verifyAnswer, err 
 
 // newestRewind returns the T of the newest rewind that is done.
 func newestRewind(fs fsys.FS, dir string) (mvcc.TS, error) {
-	backups, err := undo.Status(fs, dir, undo.Brief)
+	journals, err := undo.Status(fs, dir, undo.Brief)
 	if err != nil {
 		return 0, err
 	}
-	for _, b := range slices.Backward(backups) {
+	for _, b := range slices.Backward(journals) {
 		if b.State == "done" && b.ToTS != 0 {
 			return b.ToTS, nil
 		}

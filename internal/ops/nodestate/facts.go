@@ -48,12 +48,12 @@ type Operator struct {
 // LastRepair is the newest repair of the cluster, and how far it binds the present command.
 type LastRepair struct {
 	steps.LastRepair
-	// Discarded: the stores have no backup of it, so only a note on the control host knows it.
+	// Discarded: the stores have no undo files of it, so only a note on the control host knows it.
 	Discarded bool
 	// Started: TiKV is known to have run on a repaired store, so undo is impossible.
 	Started bool
-	// BindsIfUndone is set for the commands about its backup. They leave out the nodes that took no
-	// part in it, although these no longer count as lost.
+	// BindsIfUndone is set for the commands about its undo files. They leave out the nodes that
+	// took no part in it, although these no longer count as lost.
 	BindsIfUndone bool
 	// BindsIfReturned keeps lost members of PD and lost clients out, even if they answer again.
 	BindsIfReturned bool

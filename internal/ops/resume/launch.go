@@ -197,7 +197,7 @@ func (r *run) refuseIfManualSteps(input restart.Input) error {
 		Advice: hint.Words("do the steps above, and run the same command again")}
 }
 
-// steps returns the steps of this run. A repair of only PD leaves no backup to discard.
+// steps returns the steps of this run. A repair of only PD leaves no undo files to discard.
 func (r *run) steps(input restart.Input) []restart.Step {
 	if r.Launcher != nil {
 		input.EmptyTiFlash = r.Launcher.EmptyTiFlash

@@ -35,8 +35,8 @@ type Options struct {
 	URL, CACert, Cert, Key string // of PD; the last three are files
 	// Way is how a deployment reaches PD. URL and the three files replace its fields.
 	Way pdclient.Options
-	// The repair is read from the plan file Plan, or else from the backups in the data directories
-	// Dirs. Results show which stores have applied Plan.
+	// The repair is read from the plan file Plan, or else from the undo files in the data
+	// directories Dirs. Results show which stores have applied Plan.
 	Plan    string
 	Dirs    []string
 	Results []string // result files of apply, or data directories

@@ -55,15 +55,16 @@ func (m *savedState) upgrade() {
 // upgradeClusterID fills in the cluster id of an unfinished run, if it can. p may be nil.
 //
 // tikv-repair 0.2.0 saved only the id of the plan. The cluster id then comes from that plan: either
-// p, or the copy in the backup of a store, which is readable while TiKV runs. The last resort is
-// the name of the state file, by which the operator can confirm the cluster.
+// p, or the copy in the undo files of a store, which is readable while TiKV runs. The last resort
+// is the name of the state file, by which the operator can confirm the cluster.
 func (r *run) upgradeClusterID(ctx context.Context, p *plan.Plan, pdCluster uint64) {
 	m := r.saved
 	if m.ClusterID == 0 && p != nil && p.PlanID == m.PlanID {
 		m.ClusterID = p.ClusterID
 	}
 	for i := 0; m.ClusterID == 0 && i < len(r.dirs.Stores); i++ {
-		// After an error, try the next store: one that the plan has not changed may have no backup.
+		// After an error, try the next store: one that the plan has not changed may have no undo
+		// files.
 		if p, err := r.dirs.Outline(ctx, i, m.PlanID); err == nil {
 			m.ClusterID = p.ClusterID
 		}

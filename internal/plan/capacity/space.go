@@ -1,8 +1,8 @@
 // Package capacity predicts whether the stores have room for a repair, and for the replicas that
 // TiKV copies after it.
 //
-// A repair frees nothing: its backup pins all SSTs that it replaces, and those of the replicas that
-// it deletes. So the new files and the snapshots must fit into the space that is free today.
+// A repair frees nothing: its undo files pin all SSTs that it replaces, and those of the replicas
+// that it deletes. So the new files and the snapshots must fit into the space that is free today.
 package capacity
 
 import (
@@ -145,7 +145,7 @@ func (c *cluster) floor(s *store, receives bool) (int64, problem.SpaceLimit) {
 }
 
 // roomBelowCapacity is the room that raftstore.capacity leaves for new replicas. TiKV counts its
-// own files against it, and not those of the backup.
+// own files against it, and not those of the undo files.
 func (s *store) roomBelowCapacity() int64 {
 	return s.capacity() - max(int64(s.Data)-s.deleted, 0) - s.nextPlaceholder()
 }

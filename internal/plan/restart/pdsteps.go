@@ -64,10 +64,11 @@ type Input struct {
 	Loss *loss.Summary `json:"-"`
 	// Tools spell the commands for log backups and changefeeds.
 	Tools Tools `json:"-"`
-	// PlanID is the id of the repair. Backups are the directories with its backups; none: unknown.
-	PlanID  string   `json:"plan_id,omitempty"`
-	Backups []string `json:"backups,omitempty"`
-	// RewoundStores are Backups without the directories of PD.
+	// PlanID is the id of the repair. UndoDirs are the directories with its undo files; none:
+	// unknown.
+	PlanID   string   `json:"plan_id,omitempty"`
+	UndoDirs []string `json:"backups,omitempty"`
+	// RewoundStores are UndoDirs without the directories of PD.
 	RewoundStores []string `json:"-"`
 	// MaxID and MaxTS come from the plan of the repair.
 	MaxID pdstate.IDFound `json:"max_id,omitzero"`
@@ -196,7 +197,7 @@ func (s *stepBuilder) addClosingSteps() {
 		return
 	}
 	feedSteps{s}.addBackupsAndSinks()
-	s.addDiscardBackups()
+	s.addDiscard()
 }
 
 // stepBuilder makes the list of steps for one Input. A method such as addRaiseIDs or addStartTiKV

@@ -37,7 +37,7 @@ type Step struct {
 	Relaxed []Relaxation `json:"relaxed,omitempty"`
 	// Undo has the values that the requests replace, as requests that would set them again.
 	Undo []pdstate.Request `json:"undo_requests,omitempty"`
-	// Discards: the step deletes the backups of the repair.
+	// Discards: the step deletes the undo files of the repair.
 	Discards bool `json:"discards,omitempty"`
 	// SavesRows: the step is yet to write the deleted-rows file of Rewind.
 	SavesRows bool    `json:"saves_rows,omitempty"`
@@ -128,7 +128,7 @@ const (
 	KindCounters Kind = "counters"
 	// KindJob has the operator cancel a job of TiDB, as soon as TiDB runs.
 	KindJob Kind = "job"
-	// KindAfter has the operator check the data or delete the backups, when the cluster serves.
+	// KindAfter has the operator check the data or delete the undo files, when the cluster serves.
 	KindAfter Kind = "after"
 	// KindForget has the operator remove lost nodes from the deployment, with their disks.
 	KindForget Kind = "forget"

@@ -67,7 +67,7 @@ type agent struct {
 // Job is the command for which a store works.
 type Job struct {
 	Command string
-	// Typed are the flags that the backup keeps, so that status can print the command again.
+	// Typed are the flags that the undo files keep, so that status can print the command again.
 	Typed   []hint.Flag
 	Version string // of the tool
 	DryRun  bool
@@ -112,7 +112,7 @@ const (
 // Options are the settings of a command that a store needs to plan and write its change.
 type Options struct {
 	Command string
-	// Typed are the flags that the backup keeps, so that status can print the command again.
+	// Typed are the flags that the undo files keep, so that status can print the command again.
 	Typed   []hint.Flag
 	Version string          // of the tool
 	Force   map[string]bool // accepted problems

@@ -23,8 +23,8 @@ import (
 
 // After a crash or a cut link, the operator types the same command again. That run must continue an
 // unfinished repair with its old plan, and must not repeat a finished one. So the driver first asks
-// each store for an earlier run. The store answers from its fence, and from the plans in its
-// backups.
+// each store for an earlier run. The store answers from its fence, and from the plans in its undo
+// files.
 
 // Arguments are the decisions of the operator that make two runs the same command.
 type Arguments struct {
@@ -87,7 +87,7 @@ func (a *agent) findEarlier(ctx context.Context, r Rerun) (Earlier, error) {
 	return a.findFinished(r)
 }
 
-// StoredPlan returns the plan with an id that an earlier run has left in the backup of a store.
+// StoredPlan returns the plan with an id that an earlier run has left in the undo files of a store.
 func StoredPlan(ctx context.Context, store rpc.Client, id string) (*plan.Plan, error) {
 	packed, err := askStoredPlan.Of(ctx, store, id)
 	if err != nil {
@@ -107,19 +107,19 @@ func (a *agent) storedPlan(_ context.Context, id string) (packed []byte, _ error
 	if err != nil {
 		return nil, err
 	}
-	var f backupFile
+	var f undoPlanFile
 	var p *plan.Plan
 	if err = tx.PlanWithLists(&f); err == nil {
 		p, err = f.outlineIn(tx)
 	}
 	if errors.Is(err, errs.ErrCorrupt) { // status and undo need only the header, which is intact
-		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read plan", Path: tx.Backup(),
+		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "read plan", Path: tx.UndoDir(),
 			Reason: errs.Reason(err), Advice: hint.Say("`undo DIR…`, and repeat this command")}
 	}
 	if err != nil {
 		return nil, err
 	}
-	if p, err = f.withRows(a.fs, tx.Backup(), p); err != nil {
+	if p, err = f.withRows(a.fs, tx.UndoDir(), p); err != nil {
 		return nil, err
 	}
 	return p.Packed()
@@ -155,7 +155,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 	if err != nil {
 		return nil, err
 	}
-	var record backupRecord
+	var record undoRecord
 	if err := tx.Plan(&record); err != nil {
 		return nil, err
 	}
@@ -163,7 +163,7 @@ func (a *agent) findUnfinished(ctx context.Context, r Rerun, so scan.Options) (*
 		return &errs.Error{Class: errs.ErrOtherRepair, Op: r.Command, Path: a.dir,
 			Reason: fmt.Sprintf(format, args...), Advice: hint.Say("`status %D`", a.dir)}
 	}
-	// record.Cluster is the plan in the backup.
+	// record.Cluster is the plan in the undo files.
 	if record.Cluster == nil {
 		if record.Command == CommandReset || (r.Mend != nil && isMendOfFiles(tx)) {
 			return a.finishUnplanned(ctx, r, so, tx, &record.Record)
@@ -191,7 +191,7 @@ func (a *agent) findFinished(args Rerun) (Earlier, error) {
 		return Earlier{}, nil // Open says what is wrong with the directory
 	}
 	for _, tx := range slices.Backward(txs) {
-		var record backupRecord
+		var record undoRecord
 		if tx.J.State != journal.Done {
 			continue
 		}

@@ -25,7 +25,7 @@ type encryptedPlan struct {
 }
 
 // protectRows replaces the rows in f by encrypted ones, if the store is encrypted.
-func (sc *storeChange) protectRows(f *backupFile) error {
+func (sc *storeChange) protectRows(f *undoPlanFile) error {
 	if !sc.Store.Layout.Encrypted || sc.packed.WithoutRows == nil {
 		return nil
 	}
@@ -45,7 +45,7 @@ func (sc *storeChange) protectRows(f *backupFile) error {
 
 // withRows returns the outline of the plan with its rows. p was decoded from f, in the directory
 // dir. For an encrypted store, it needs the master key.
-func (f *backupFile) withRows(fs fsys.FS, dir string, p *plan.Plan) (*plan.Plan, error) {
+func (f *undoPlanFile) withRows(fs fsys.FS, dir string, p *plan.Plan) (*plan.Plan, error) {
 	if p.RowsIn == "" {
 		return p, nil
 	}

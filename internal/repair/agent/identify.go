@@ -207,12 +207,12 @@ func plannedID(p *plan.Plan, s *scan.Store) (uint64, error) {
 		}
 	}
 	// An interrupted apply can have published the raft store, and not yet the identity.
-	// Its backup then names the store. Without a readable backup, the id stays unknown.
+	// Its undo files then name the store. Without readable undo files, the id stays unknown.
 	tx, err := journal.Open(s.FS, s.Layout.Dir, p.PlanID)
 	if err != nil {
 		return 0, nil
 	}
-	var record backupRecord
+	var record undoRecord
 	if err := tx.Plan(&record); err != nil || record.Preview == nil {
 		return 0, nil
 	}

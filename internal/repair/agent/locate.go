@@ -11,12 +11,12 @@ import (
 
 // Locate adds the name of the host h to the paths in the result. It implements rpc.Located.
 func (r *Result) Locate(h rpc.Host) {
-	r.Dir, r.Backup = h.Locate(r.Dir), h.Locate(r.Backup)
+	r.Dir, r.UndoDir = h.Locate(r.Dir), h.Locate(r.UndoDir)
 	LocateProblems(h, r.Problems)
 	LocateProblems(h, r.Lost)
 	locateTexts(h, r.DamagedSSTs)
 	if w := r.Rewind; w != nil {
-		w.Backup = h.Locate(w.Backup)
+		w.UndoDir = h.Locate(w.UndoDir)
 		LocateProblems(h, w.Problems)
 	}
 }

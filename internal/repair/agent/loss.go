@@ -19,8 +19,8 @@ import (
 // A t of 250 is no problem if the store has commits after 100 again. TiKV has then run since the
 // earlier rewind, and t is a time in the new history.
 //
-// Only rewinds that have deleted something, and whose backup still exists, count. The problem names
-// the last of them.
+// Only rewinds that have deleted something, and whose undo files still exist, count. The problem
+// names the last of them.
 func RewoundBefore(s *scan.Store, t mvcc.TS) (*problem.RewoundBefore, error) {
 	txs, err := journal.List(s.FS, s.Layout.Dir)
 	if err != nil {
@@ -61,7 +61,7 @@ func rewindOf(tx *journal.Tx) (*Rewind, error) {
 	}
 	var res Result
 	if err := tx.Result(&res); errors.Is(err, errs.ErrCorrupt) {
-		// Ignore a repair whose result is unreadable, like one whose backup was discarded.
+		// Ignore a repair whose result is unreadable, like one whose undo files were discarded.
 		return nil, nil
 	} else if err != nil {
 		return nil, err

@@ -38,7 +38,7 @@ type storeChange struct {
 	// Part has all that is needed to write a store, with or without a plan:
 	//   - the opened Store, and the Change of its files
 	//   - the Problems that refuse the repair, and the Result for the operator
-	//   - the backup (Tx), and the callbacks Record and Verify
+	//   - the undo files (Tx), and the callbacks Record and Verify
 	//   - erased, in which the actions note deleted rows for the loss check
 	Part
 	// plan is the plan of the cluster, perhaps only its Part for this store. storePlan has the
@@ -64,9 +64,9 @@ type storeChange struct {
 	countsLossAlone bool
 
 	// The actions collect their output here, for assembleChange.
-	records      *rocks.Run // new records of the raft column family
-	raftBatch    *raftlog.Batch
-	sstsToBackUp []string // TiKV deletes them at its next start
+	records    *rocks.Run // new records of the raft column family
+	raftBatch  *raftlog.Batch
+	sstsToSave []string // TiKV deletes them at its next start
 
 	// brokenBefore are the regions that TiKV would not start before the plan, and that the plan
 	// does not change. The verification must not blame the repair for them.
@@ -87,7 +87,7 @@ func newStoreChange(s *openedStore, p *plan.Plan, threads int, memory int64) *st
 		sc.describeMend()
 	}
 	sc.erased = map[uint64]losscheck.Erased{}
-	sc.Record, sc.Verify = sc.encodeBackupRecord, sc.verifyAgainstPlan // called by Fence and Commit
+	sc.Record, sc.Verify = sc.encodeUndoRecord, sc.verifyAgainstPlan // called by Fence and Commit
 	return sc
 }
 
@@ -183,7 +183,7 @@ func (sc *storeChange) changedRegions() map[uint64]bool {
 
 // assembleChange sets sc.Change from the output of the actions, and from the healing.
 func (sc *storeChange) assembleChange(o *Options) (err error) {
-	c := &commit.Change{Store: sc.Store, Records: sc.records, Save: sc.sstsToBackUp}
+	c := &commit.Change{Store: sc.Store, Records: sc.records, Save: sc.sstsToSave}
 	if sc.heal != nil {
 		if err := sc.heal.Complete(c, sc.raftBatch, o.Now); err != nil {
 			return err

@@ -135,7 +135,7 @@ func (sc *storeChange) regionAdvice(region uint64) hint.Message {
 }
 
 // writeTombstone marks a peer as destroyed. At the next start, TiKV deletes the data of the peer,
-// because no region covers them any more. The backup keeps the SSTs that hold these data.
+// because no region covers them any more. The undo files keep the SSTs that hold these data.
 func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *RegionResult) error {
 	const keepMergeState = false
 	next, err := r.State.Rewrite(raftstate.Tombstone, act.New.Region, keepMergeState)
@@ -148,7 +148,7 @@ func (sc *storeChange) writeTombstone(act *plan.Action, r scan.Region, line *Reg
 		return err
 	}
 	if r.Live() {
-		ssts := commit.SaveSSTs(sc.Store, r, &sc.sstsToBackUp)
+		ssts := commit.SaveSSTs(sc.Store, r, &sc.sstsToSave)
 		line.After += fmt.Sprintf("; TiKV deletes its data at the next start (the undo files "+
 			"keep %s)", humanize.Plural(ssts, "SST", "SSTs"))
 	}

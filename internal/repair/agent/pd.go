@@ -23,13 +23,13 @@ func (a *agent) hasRegionMeta(_ context.Context, planID string) (bool, error) {
 	return clean.HasRegionMeta(a.fs, a.dir, planID), nil
 }
 
-// Stamp identifies a repair in its backup: the plan, the version of this tool, and the time.
+// Stamp identifies a repair in its undo files: the plan, the version of this tool, and the time.
 type Stamp struct {
 	PlanID, Version string
 	Now             time.Time
 }
 
-// SetMetaAside moves region-meta into the backup of a repair. A second call does nothing.
+// SetMetaAside moves region-meta into the undo files of a repair. A second call does nothing.
 var SetMetaAside = rpc.New("pd/set-aside", (*agent).setMetaAside)
 
 func (a *agent) setMetaAside(_ context.Context, r Stamp) (rpc.Empty, error) {

@@ -37,8 +37,8 @@ func (l *limitedWriter) Write(b []byte) (int, error) {
 	return l.w.Write(b)
 }
 
-// ReadPlan reads a plan file, or the plan.json that apply left in a store's backup. It refuses a
-// plan that was edited.
+// ReadPlan reads a plan file, or the plan.json that apply left in the undo files of a store. It
+// refuses a plan that was edited.
 func ReadPlan(fs fsys.FS, path string) (*plan.Plan, error) {
 	p, err := ReadOutlineWithRows(fs, path)
 	if err != nil {
@@ -62,8 +62,8 @@ func ReadOutline(fs fsys.FS, path string) (*plan.Plan, error) {
 	return p, err
 }
 
-// readOutline also returns the other content of a backup's plan.json; a plan file has none.
-func readOutline(fs fsys.FS, path string) (p *plan.Plan, f *backupFile, _ error) {
+// readOutline also returns the other content of a plan.json among undo files; a plan file has none.
+func readOutline(fs fsys.FS, path string) (p *plan.Plan, f *undoPlanFile, _ error) {
 	st, err := fs.Stat(path)
 	if err != nil {
 		return nil, nil, errs.IO("open", path, err)
@@ -73,7 +73,7 @@ func readOutline(fs fsys.FS, path string) (p *plan.Plan, f *backupFile, _ error)
 	if err != nil {
 		return nil, nil, err
 	}
-	if f = new(backupFile); json.Unmarshal(b, f) == nil && f.Cluster != nil {
+	if f = new(undoPlanFile); json.Unmarshal(b, f) == nil && f.Cluster != nil {
 		p, err = f.decodeOutline()
 	} else if p, err = plan.DecodeOutline(b); err == nil && p.ExcerptOf != "" {
 		err = errors.New("this is only the header of a plan")

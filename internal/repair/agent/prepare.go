@@ -59,7 +59,7 @@ func (sc *storeChange) switchPlan(amended *plan.Plan) {
 type Preparation struct {
 	Force map[string]bool // accepted problems
 	// PDDirs are the directories of PD whose region-meta the repair sets aside. Dirs are all
-	// directories in which it may make a backup. The result records both for undo.
+	// directories in which it may make undo files. The result records both for undo.
 	PDDirs  []string
 	Dirs    []string
 	Elapsed time.Duration // since the command began
@@ -81,8 +81,8 @@ type Prepared struct {
 	Problems []problem.Record
 	// Changes is false if there is nothing to write: the store needs no change, or has it already.
 	Changes bool
-	// Begun is true if an earlier run of this repair has left its backup on the store. Accepted are
-	// the problems that the operator has accepted in that run.
+	// Begun is true if an earlier run of this repair has left its undo files on the store. Accepted
+	// are the problems that the operator has accepted in that run.
 	Begun    bool
 	Accepted []string
 	// StayFenced: the operator repairs the stores one by one, and release removes the fence.

@@ -19,7 +19,7 @@ import (
 func ShortenRecord(tx *journal.Tx,
 	summarize func(*journal.Tx, *plan.Plan, *Result, []string) *loss.Summary) (record, result any,
 	_ error) {
-	var f backupFile
+	var f undoPlanFile
 	var res Result
 	if err := cmp.Or(tx.PlanWithLists(&f), tx.ResultWithLists(&res)); err != nil {
 		return nil, nil, err
@@ -29,7 +29,7 @@ func ShortenRecord(tx *journal.Tx,
 		return nil, nil, err
 	}
 	loss := summarize(tx, p, &res, f.Force)
-	short := &backupFile{backupRecord: backupRecord{Record: f.Record, PlanHash: f.PlanHash,
+	short := &undoPlanFile{undoRecord: undoRecord{Record: f.Record, PlanHash: f.PlanHash,
 		Preview: shortenPreview(f.Preview)}}
 	if p != nil {
 		for _, l := range f.preview().Lines { // later reports ask which regions have changed

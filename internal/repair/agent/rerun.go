@@ -12,7 +12,7 @@ import (
 )
 
 // The operator may apply a plan again, for example after an interruption. This file finds out how
-// far the plan has come on one store. An earlier run has left a backup (a journal.Tx), whose
+// far the plan has come on one store. An earlier run has left undo files (a journal.Tx), whose
 // journal (J) tells that.
 
 // matchPlan looks up the store's part of the plan, and continues an earlier run of that plan if
@@ -31,14 +31,14 @@ func (sc *storeChange) matchPlan(o *Options) (needsChange bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	backup, err := sc.findBackup()
+	tx, err := sc.findUndoFiles()
 	if err != nil {
 		return false, err
 	}
-	if backup == nil {
+	if tx == nil {
 		return !sc.Idle, sc.checkUnchanged()
 	}
-	return sc.continueEarlierRun(backup, fenced, o)
+	return sc.continueEarlierRun(tx, fenced, o)
 }
 
 // checkFence tells whether this plan has fenced the store. It refuses if another plan has.
@@ -55,38 +55,39 @@ func (sc *storeChange) checkFence() (fenced bool, err error) {
 	return fenced, nil
 }
 
-// findBackup returns the backup of an earlier run of this plan; nil if there is none.
-func (sc *storeChange) findBackup() (*journal.Tx, error) {
-	backups, err := journal.List(sc.Store.FS, sc.dir())
+// findUndoFiles returns the undo files of an earlier run of this plan; nil if there are none.
+func (sc *storeChange) findUndoFiles() (*journal.Tx, error) {
+	journals, err := journal.List(sc.Store.FS, sc.dir())
 	if err != nil {
 		return nil, err
 	}
-	for _, backup := range backups {
+	for _, tx := range journals {
 		// A journal without a state belongs to a run that never began.
-		if backup.J.PlanID == sc.plan.PlanID && backup.J.State != "" {
-			return backup, nil
+		if tx.J.PlanID == sc.plan.PlanID && tx.J.State != "" {
+			return tx, nil
 		}
 	}
 	return nil, nil
 }
 
-// continueEarlierRun goes on from the state in the backup's journal. It returns as matchPlan does.
-func (sc *storeChange) continueEarlierRun(backup *journal.Tx, fenced bool,
+// continueEarlierRun goes on from the state in the journal of the undo files. It returns as
+// matchPlan does.
+func (sc *storeChange) continueEarlierRun(tx *journal.Tx, fenced bool,
 	o *Options) (needsChange bool, err error) {
-	recorded, err := sc.readBackupRecord(backup)
+	recorded, err := sc.readUndoRecord(tx)
 	if err != nil {
 		return false, err
 	}
-	if err := sc.checkCanContinue(backup, fenced, o); err != nil {
+	if err := sc.checkCanContinue(tx, fenced, o); err != nil {
 		return false, err
 	}
 	sc.brokenBefore = append([]uint64{}, recorded.Broken...) // not nil: planChange must keep it
-	published, err := sc.Resume(backup, &recorded.Record, o)
+	published, err := sc.Resume(tx, &recorded.Record, o)
 	if err != nil {
 		return false, err
 	}
 	switch {
-	case backup.J.State == journal.Done:
+	case tx.J.State == journal.Done:
 		sc.Result.DoneBefore, sc.Result.Fenced = true, fenced
 		// No later step verifies an idle store, so check it before its fence is removed.
 		if sc.Idle && fenced {
@@ -101,13 +102,13 @@ func (sc *storeChange) continueEarlierRun(backup *journal.Tx, fenced bool,
 	}
 }
 
-// readBackupRecord reads the plan.json of a backup. It refuses one that another plan has written.
-func (sc *storeChange) readBackupRecord(backup *journal.Tx) (*backupFile, error) {
-	if backup.J.State == journal.Unreadable {
+// readUndoRecord reads the plan.json of undo files. It refuses one that another plan has written.
+func (sc *storeChange) readUndoRecord(tx *journal.Tx) (*undoPlanFile, error) {
+	if tx.J.State == journal.Unreadable {
 		return nil, sc.referToStatus("the journal of an earlier run of this plan cannot be read")
 	}
-	var recorded backupFile
-	if err := backup.PlanWithLists(&recorded); err != nil {
+	var recorded undoPlanFile
+	if err := tx.PlanWithLists(&recorded); err != nil {
 		return nil, err
 	}
 	if recorded.PlanHash != sc.plan.Hash {
@@ -125,9 +126,9 @@ func (sc *storeChange) referToStatus(reason string) error {
 }
 
 // checkCanContinue refuses after a finished undo, during a discard, and in a dry run.
-func (sc *storeChange) checkCanContinue(backup *journal.Tx, fenced bool, o *Options) error {
-	undoFinished := backup.J.State == journal.Undone && !fenced
-	if undoFinished || backup.J.State == journal.Discarding {
+func (sc *storeChange) checkCanContinue(tx *journal.Tx, fenced bool, o *Options) error {
+	undoFinished := tx.J.State == journal.Undone && !fenced
+	if undoFinished || tx.J.State == journal.Discarding {
 		return sc.mismatchError("this plan was undone on this store",
 			hint.Say("`discard --plan-id %s %D`, then apply again; or make a new plan",
 				sc.plan.PlanID, sc.dir()))

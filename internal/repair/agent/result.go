@@ -22,7 +22,7 @@ import (
 )
 
 // Result describes the change of one store: first as planned, and after Commit with its outcome.
-// The backup keeps it as result.json. The command release, which removes the fences after a
+// The undo files keep it as result.json. The command release, which removes the fences after a
 // store-by-store repair, needs the results of all stores.
 type Result struct {
 	RepairID  string `json:"repair_id"`
@@ -42,17 +42,17 @@ type Result struct {
 	Fenced bool                     `json:"fenced"` // the fence stays until the command release
 	// DoneBefore: an earlier run has done everything, and this run has written nothing.
 	DoneBefore bool    `json:"done_before,omitempty"`
-	Saved      int     `json:"files_saved"` // in the backup
+	Saved      int     `json:"files_saved"` // in the undo files
 	Written    int64   `json:"bytes_written"`
 	Started    string  `json:"started,omitempty"`
 	Ended      string  `json:"ended,omitempty"`
 	Seconds    float64 `json:"seconds"`
 
 	Problems []problem.Record `json:"problems"`
-	Backup   string           `json:"backup"`
+	UndoDir  string           `json:"backup"`
 	// PDDirs are the directories of PD whose region-meta the same repair sets aside.
 	PDDirs []string `json:"pd_dirs,omitempty"`
-	// RepairDirs are all directories in which recover or reset makes a backup, or may make one.
+	// RepairDirs are all directories in which recover or reset makes undo files, or may make some.
 	RepairDirs []string `json:"repair_dirs,omitempty"`
 
 	// Hashes has a checksum of each replica that a rewind keeps on several stores, by region. The
@@ -151,7 +151,7 @@ func (r *Result) addWriteCounts(d *rewrite.Draft) {
 	}
 }
 
-// ResultIn returns the result in the backup of a plan; nil if there is none.
+// ResultIn returns the result in the undo files of a plan; nil if there is none.
 func ResultIn(fs fsys.FS, dir string, p *plan.Plan) (*Result, error) {
 	r := new(Result)
 	file := fs.PathJoin(journal.FilesDir(fs, dir, p.PlanID), "result.json")

@@ -36,7 +36,7 @@ type Rewind struct {
 	// SecondsVerifying is the part of Seconds for reading back and verifying the new SSTs.
 	SecondsVerifying float64          `json:"seconds_verifying"`
 	Problems         []problem.Record `json:"problems"`
-	Backup           string           `json:"backup"`
+	UndoDir          string           `json:"backup"`
 }
 
 // Totals is Rewind under another name. Result embeds it, so that the numbers of a rewind also
@@ -63,7 +63,7 @@ type RegionLine struct {
 // the verification. It runs when the result is complete.
 func (r *Result) syncRewind(verifying time.Duration) {
 	if w := r.Rewind; w != nil {
-		w.RepairID, w.PlanID, w.State, w.Backup = r.RepairID, r.RepairID, r.State, r.Backup
+		w.RepairID, w.PlanID, w.State, w.UndoDir = r.RepairID, r.RepairID, r.State, r.UndoDir
 		w.Seconds, w.Problems = r.Seconds, r.Problems
 		w.SecondsVerifying += verifying.Seconds()
 		r.Locks, r.Totals = w.LocksRemoved, (*Totals)(w)

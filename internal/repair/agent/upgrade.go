@@ -18,7 +18,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// In the undo files of older releases, plan.json is only a backupRecord, with the entire plan and
+// In the undo files of older releases, plan.json is only an undoRecord, with the entire plan and
 // the entire preview in it. The text of an encryptedPlan is not packed. Idle stores have no undo
 // files. A reset or a mend may have kept no plan at all: this file finishes such an "unplanned"
 // repair if it was interrupted.
@@ -69,7 +69,7 @@ func (a *agent) finishUnplanned(ctx context.Context, job Rerun, so scan.Options,
 		return nil, commit.CannotPreview(dir, tx)
 	}
 	res := &Result{RepairID: r.RepairID, PlanID: r.RepairID, Command: r.Command,
-		StoreID: r.StoreID, ClusterID: r.ClusterID, State: commit.StateDone, Backup: tx.Backup(),
+		StoreID: r.StoreID, ClusterID: r.ClusterID, State: commit.StateDone, UndoDir: tx.UndoDir(),
 		Lines: []RegionResult{}, Problems: []problem.Record{}}
 	var err error
 	if tx.J.State != journal.Done {

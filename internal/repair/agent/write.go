@@ -25,11 +25,11 @@ import (
 // This file writes the planned change of one store. The control host leads all stores through these
 // questions, in this order:
 //   - CheckDisk and CheckSpace refuse before the store changes. A dry run then ends with Measure.
-//   - Fence makes the backup, and keeps TiKV from starting.
+//   - Fence makes the undo files, and keeps TiKV from starting.
 //   - Commit writes, publishes and verifies the new files.
 //   - Release removes the fence, after all stores have committed.
 //
-// The journal in the backup (Tx.J) records the progress. After an interruption, Part.Resume
+// The journal in the undo files (Tx.J) records the progress. After an interruption, Part.Resume
 // continues from there.
 
 // Part is the planned change of one store. It exists only on the store's host.
@@ -42,10 +42,10 @@ type Part struct {
 	Change *commit.Change
 	// Idle: the plan changes only other stores. This one gets a journal and a fence.
 	Idle bool
-	// Tx is the backup with its journal. Fence creates it, or Resume sets that of an interrupted
-	// run. Until then it is nil.
+	// Tx has the undo files and their journal. Fence creates it, or Resume sets that of an
+	// interrupted run. Until then it is nil.
 	Tx *journal.Tx
-	// Record returns the content of plan.json for a new backup. It gets the fields that all
+	// Record returns the content of plan.json for new undo files. It gets the fields that all
 	// commands record, and must complete them with the command's own, such as RepairID.
 	Record func(*commit.Record) (any, error)
 	// Verify returns why the published store is not as planned; "" if it is.
@@ -142,7 +142,7 @@ type Consent struct {
 	LostRows []problem.Record
 }
 
-// Fence makes the backup with the record of the repair. From then on, TiKV does not start.
+// Fence makes the undo files with the record of the repair. From then on, TiKV does not start.
 var Fence = rpc.New("store/fence", (*writer).fence)
 
 func (w *writer) fence(ctx context.Context, c Consent) (rpc.Empty, error) {
@@ -211,7 +211,7 @@ func (p *Part) fence(o *Options, force map[string]bool, say func(string, ...any)
 		return err
 	}
 	fs := p.Store.FS
-	say("fencing the store, undo files in %s", journal.BackupDir(fs, p.dir(), r.RepairID))
+	say("fencing the store, undo files in %s", journal.UndoDir(fs, p.dir(), r.RepairID))
 	if p.Idle {
 		p.Tx, err = journal.Begin(fs, p.dir(), r.RepairID, r.Command, file, nil, r.Written)
 	} else {
@@ -224,7 +224,7 @@ func (p *Part) fence(o *Options, force map[string]bool, say func(string, ...any)
 // that undo notices a start of TiKV: each start writes that file.
 func (p *Part) finishIdle(o *Options) error {
 	r := p.Result
-	r.State, r.Fenced, r.Backup = commit.StateUnchanged, o.StayFenced, p.Tx.Backup()
+	r.State, r.Fenced, r.UndoDir = commit.StateUnchanged, o.StayFenced, p.Tx.UndoDir()
 	r.Command, r.Rewind = p.Tx.J.Command, nil
 	return p.Tx.FinishIdle(r.file(), p.Store.FS.PathJoin(p.Store.Layout.KVDir, "CURRENT"))
 }
@@ -257,7 +257,7 @@ func (p *Part) verify(ctx context.Context, o *Options, d *rewrite.Draft) error {
 	return p.finishVerified(o, d, verifyStart)
 }
 
-// finishVerified completes the result of a changed store, and records it in the backup.
+// finishVerified completes the result of a changed store, and records it in the undo files.
 func (p *Part) finishVerified(o *Options, d *rewrite.Draft, verifyStart time.Time) (err error) {
 	r := p.Result
 	r.RepairID, r.PlanID = p.Tx.J.PlanID, p.Tx.J.PlanID
@@ -268,7 +268,7 @@ func (p *Part) finishVerified(o *Options, d *rewrite.Draft, verifyStart time.Tim
 		r.addWriteCounts(d)
 	}
 	r.State, r.Fenced = commit.StateDone, o.StayFenced
-	r.Backup, r.Saved = p.Tx.Backup(), len(p.Tx.J.Saved)
+	r.UndoDir, r.Saved = p.Tx.UndoDir(), len(p.Tx.J.Saved)
 	r.Started = commit.ToSecond(p.Tx.J.Started)
 	r.Ended = o.shownStart.Add(time.Since(o.realStart)).UTC().Format(time.RFC3339)
 	r.Seconds = time.Since(o.realStart).Seconds()

@@ -1,4 +1,4 @@
-// Package clean moves stale files into a backup before a restart. The servers make them anew:
+// Package clean moves stale files into undo files before a restart. The servers make them anew:
 //   - last_tikv.toml of a store is the configuration of TiKV's last run. TiKV refuses to start if
 //     critical settings differ from it, for example the paths of a moved store.
 //   - region-meta of a PD is its LevelDB of regions. If that has newer epochs than the stores, PD
@@ -58,7 +58,7 @@ type Dir struct {
 	State    string `json:"state"`
 	RepairID string `json:"repair_id,omitempty"`
 	PlanID   string `json:"plan_id,omitempty"` // the same
-	Backup   string `json:"backup,omitempty"`
+	UndoDir  string `json:"backup,omitempty"`
 	// Settings are lost with last_tikv.toml; nil if the file does not exist.
 	Settings []restart.Setting `json:"settings,omitzero"`
 	// Compared: the configuration file was given. Then Settings leaves out the settings that are in
@@ -71,9 +71,9 @@ type Dir struct {
 	// OtherMembers are the members of the PD cluster whose directories were not given. Each has its
 	// own region-meta.
 	OtherMembers []string `json:"other_members,omitempty"`
-	// WrittenAgain are the backup's paths of files that were written again after clean had moved
-	// them away. A start of TiKV that the fence stops writes last_tikv.toml, and a start of PD
-	// makes region-meta.
+	// WrittenAgain are the undo files that were written again after clean had moved them away. A
+	// start of TiKV that the fence stops writes last_tikv.toml, and a start of PD makes
+	// region-meta.
 	WrittenAgain []string `json:"written_again,omitempty"`
 	Notes        []string `json:"notes,omitempty"`
 	// KeysFrom is the old directory of a moved store, under which its encryption keys are
@@ -103,16 +103,16 @@ type target struct {
 	known *pd.MemberState
 	// tx is the repair: an interrupted one that resume has found, or the one that apply begins.
 	tx *journal.Tx
-	// record is the plan.json of the backup. begin makes it, or resume reads it. It has no RepairID
-	// if there is nothing to move.
+	// record is the plan.json of the undo files. begin makes it, or resume reads it. It has no
+	// RepairID if there is nothing to move.
 	record cleanRecord
 	// result is the preview, which apply turns into the result.
 	result *Dir
 }
 
-// Run moves stale files into a backup before a restart: last_tikv.toml of a store, region-meta of a
-// PD. It locks and reads all directories before it changes the first one. Each directory gets its
-// own repair, with backup and undo.
+// Run moves stale files into undo files before a restart: last_tikv.toml of a store, region-meta of
+// a PD. It locks and reads all directories before it changes the first one. Each directory gets its
+// own repair, with undo files.
 func Run(fs fsys.FS, dirs []string, o Options) (*Result, error) {
 	if o.Say == nil {
 		o.Say = func(string, ...any) {}
@@ -296,8 +296,8 @@ func (c *target) apply() error {
 	return c.finish()
 }
 
-// moves lists the files or directories that move into the backup. For a store, the CURRENT files
-// are the witnesses: they show whether TiKV has been started since.
+// moves lists the files or directories that move into the undo files. For a store, the CURRENT
+// files are the witnesses: they show whether TiKV has been started since.
 func (c *target) moves() journal.Moves {
 	if c.store == nil {
 		var m journal.Moves
@@ -335,7 +335,7 @@ func abandonLeftovers(fs fsys.FS, dir string) error {
 // removes the fence.
 func (c *target) finish() error {
 	// If the clean was interrupted, a server may have created a moved file anew. Move that one into
-	// the backup, too. Again lists such files.
+	// the undo files, too. Again lists such files.
 	if err := c.tx.SetAgainAside(); err != nil {
 		return err
 	}
@@ -352,7 +352,7 @@ func (c *target) finish() error {
 				"now in %s", engine.LastConfig, p)
 		}
 	}
-	c.result.State, c.result.Backup = commit.StateDone, c.tx.Backup()
+	c.result.State, c.result.UndoDir = commit.StateDone, c.tx.UndoDir()
 	c.result.RepairID, c.result.PlanID = c.tx.J.PlanID, c.tx.J.PlanID
 	// If TiKV had its own panic_mark_file, put it back: clean has not repaired its cause.
 	return c.tx.FinishKeepingMark(c.result)

@@ -20,7 +20,7 @@ import (
 // This file is the command clean for a directory of PD. PD stores the region descriptors in
 // region-meta, a LevelDB beside its etcd. It rejects each heartbeat with an older epoch than the
 // stored one, and repaired or restored stores may send such epochs. So clean moves region-meta into
-// a backup, and PD learns the regions from the heartbeats again.
+// undo files, and PD learns the regions from the heartbeats again.
 //
 // A target is one directory of the run. For a PD, its field known has the decoded data; nil if they
 // cannot be read.
@@ -66,9 +66,9 @@ func HasRegionMeta(fs fsys.FS, dir, id string) bool {
 	return there || err != nil
 }
 
-// RegionMetaOf moves region-meta of a stopped PD into the backup of repair id, as a part of that
-// repair. A call after a crash continues. After the end it does nothing: PD may have been started
-// since, and then its region-meta is new.
+// RegionMetaOf moves region-meta of a stopped PD into the undo files of repair id, as a part of
+// that repair. A call after a crash continues. After the end it does nothing: PD may have been
+// started since, and then its region-meta is new.
 func RegionMetaOf(fs fsys.FS, dir, id, tool string, now time.Time) error {
 	c, err := open(fs, dir, &Options{Now: now, Version: tool, Say: func(string, ...any) {}})
 	if err != nil {
@@ -90,7 +90,7 @@ func RegionMetaOf(fs fsys.FS, dir, id, tool string, now time.Time) error {
 	return c.apply()
 }
 
-// chooseCaches names the LevelDBs of PD that clean moves into the backup: the damaged ones, and
+// chooseCaches names the LevelDBs of PD that clean moves into the undo files: the damaged ones, and
 // region-meta. No fence can keep PD from starting. So each moves by a single rename, and a rerun
 // finds an interrupted clean by its journal.
 //

@@ -18,11 +18,11 @@ import (
 )
 
 // last_tikv.toml has the configuration of TiKV's last run. TiKV refuses to start if critical
-// settings differ from it, for example the paths of a moved store. clean moves the file into a
-// backup, and so turns that safety check off for the next start. This file plans the move, and
-// lists the settings that the operator must then get right.
+// settings differ from it, for example the paths of a moved store. clean moves the file into undo
+// files, and so turns that safety check off for the next start. This file plans the move, and lists
+// the settings that the operator must then get right.
 
-// lastConfigPath is the file of a store that clean moves into the backup.
+// lastConfigPath is the file of a store that clean moves into the undo files.
 func (c *target) lastConfigPath() string { return c.fs.PathJoin(c.dir, engine.LastConfig) }
 
 // planStore plans to move last_tikv.toml away, and lists the settings that are lost with it.

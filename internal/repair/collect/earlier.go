@@ -19,13 +19,13 @@ type earlierPlan struct {
 	Mend        *struct{}           `json:"mend"` // set for a mend, which decides no transactions
 }
 
-// addEarlierRepairs copies two facts from the backups of earlier repairs into the report:
+// addEarlierRepairs copies two facts from the undo files of earlier repairs into the report:
 //   - FailedBefore: the stores that these repairs have given up. If one returns, its data are old.
 //   - Earlier: why transactions may be partial after the last repair. That repair has removed
 //     evidence such as the lost peers, so a new plan could take the cluster for sound.
 //
-// It also sets c.repaired if a repair has changed the store. It cannot see a repair whose backup
-// was discarded. An unreadable backup becomes a problem of the report.
+// It also sets c.repaired if a repair has changed the store. It cannot see a repair whose undo
+// files were discarded. Unreadable undo files become a problem of the report.
 func (c *collector) addEarlierRepairs(repairs []*journal.Tx) error {
 	for _, tx := range repairs {
 		if tx.J.State != journal.Done && tx.J.State != journal.Unreadable {
@@ -37,7 +37,7 @@ func (c *collector) addEarlierRepairs(repairs []*journal.Tx) error {
 		err := tx.Plan(&p)
 		if errs.Unreadable(err) || tx.J.State == journal.Unreadable {
 			c.head.Problems = append(c.head.Problems, problem.Describe([]problem.Problem{
-				&problem.LostBackup{Dir: c.store.Layout.Dir, Repair: tx.J.PlanID}})...)
+				&problem.LostUndoFiles{Dir: c.store.Layout.Dir, Repair: tx.J.PlanID}})...)
 		} else if err != nil {
 			return err
 		}

@@ -33,8 +33,9 @@ func (g replicaGaps) mayLackAnyKey() bool { return !g.isIntact() && len(g.keys) 
 // isOnlyFromMend tells whether there is no new damage, which would have replaced the reason.
 func (g replicaGaps) isOnlyFromMend() bool { return g.reason == g.mendReason }
 
-// loadMendGaps reads from the backups which replicas earlier runs of mend have kept with gaps, and
-// whether they have deleted replicas. After a mend the files look intact, so only the backups tell.
+// loadMendGaps reads from the undo files which replicas earlier runs of mend have kept with gaps,
+// and whether they have deleted replicas. After a mend the files look intact, so only the undo
+// files tell.
 func (c *collector) loadMendGaps(repairs []*journal.Tx) error {
 	mended, err := c.store.Mended(repairs)
 	if err != nil {

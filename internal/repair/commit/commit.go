@@ -70,7 +70,7 @@ func (c *Change) CheckSpace(ctx context.Context, more int64) error {
 		}
 	}
 	if c.Raft != nil && !c.Raft.Empty() {
-		// The backup in the data directory gets the deleted part of the raft log.
+		// The undo files in the data directory get the deleted part of the raft log.
 		need[l.RaftDir] += c.Raft.Bytes()
 		need[l.Dir] += c.Raft.Bytes()
 	}
@@ -134,8 +134,8 @@ func (c *Change) addNeededSpace(err error) error {
 	return err
 }
 
-// Begin creates the backup directory, and then the fence. From then on, TiKV does not start, and a
-// rerun finds the repair. file is the value that the backup stores as its plan: the record r,
+// Begin creates the undo directory, and then the fence. From then on, TiKV does not start, and a
+// rerun finds the repair. file is the value that the undo files store as its plan: the record r,
 // together with the command's own fields.
 func (c *Change) Begin(r *Record, file any) (*journal.Tx, error) {
 	fs, dir := c.Store.FS, c.Store.Layout.Dir
@@ -156,7 +156,7 @@ func (c *Change) Begin(r *Record, file any) (*journal.Tx, error) {
 	if err != nil {
 		return tx, c.addNeededSpace(err)
 	}
-	err = backUpDamagedDicts(c.Store, tx.Backup())
+	err = saveDamagedDicts(c.Store, tx.UndoDir())
 	return tx, c.addNeededSpace(err)
 }
 
@@ -196,7 +196,7 @@ func (c *Change) Commit(ctx context.Context, tx *journal.Tx,
 		// Before "publishing": TiKV deletes files that the new store does not need, and undo needs
 		// them. From here on a rerun does not plan again: it publishes.
 		{"saving old files", func() error {
-			if err := c.backUp(tx); err != nil {
+			if err := c.saveFiles(tx); err != nil {
 				return err
 			}
 			return tx.Stage()
@@ -274,8 +274,8 @@ func (c *Change) stageTitan(tx *journal.Tx) error {
 	return err
 }
 
-// backUp saves the files that no new file replaces. SSTs.Stage has saved the others.
-func (c *Change) backUp(tx *journal.Tx) error {
+// saveFiles saves the files that no new file replaces. SSTs.Stage has saved the others.
+func (c *Change) saveFiles(tx *journal.Tx) error {
 	ph := progress.Begin(c.Store.FS, "saving files for undo").Items(len(c.Save)+len(c.Remove),
 		"files")
 	defer ph.End()

@@ -6,12 +6,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// backUpDamagedDicts copies the two dictionaries of TiKV's encryption into the backup, if they are
-// damaged. key.dict has the data keys, and file.dict says which key encrypts which file.
+// saveDamagedDicts copies the two dictionaries of TiKV's encryption into the undo files, if they
+// are damaged. key.dict has the data keys, and file.dict says which key encrypts which file.
 //
 // As soon as the repair creates a file, the dictionaries are rewritten without the damage. undo
 // does not bring the damaged ones back, so only these copies preserve their bytes.
-func backUpDamagedDicts(s *scan.Store, backup string) error {
+func saveDamagedDicts(s *scan.Store, saved string) error {
 	if s.Layout.BadKeys == nil { // the dictionaries are intact, or the store is not encrypted
 		return nil
 	}
@@ -30,10 +30,10 @@ func backUpDamagedDicts(s *scan.Store, backup string) error {
 		}
 		// The copy gets a suffix, because a directory with a file.dict counts as a store.
 		attrsFrom := file
-		err = fsys.WriteFileSync(s.FS, s.FS.PathJoin(backup, name+".damaged"), b, attrsFrom)
+		err = fsys.WriteFileSync(s.FS, s.FS.PathJoin(saved, name+".damaged"), b, attrsFrom)
 		if err != nil {
 			return err
 		}
 	}
-	return fsys.SyncDir(s.FS, backup)
+	return fsys.SyncDir(s.FS, saved)
 }

@@ -15,12 +15,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// Format is the version of plan.json in a backup.
+// Format is the version of plan.json in undo files.
 const Format = 1
 
-// Record describes a repair. The backup contains it as plan.json, written before the repair changes
-// the store. Each command adds its own fields. A rerun reads the record to continue the repair,
-// undo compares the store with it, and status shows it.
+// Record describes a repair. The undo files contain it as plan.json, written before the repair
+// changes the store. Each command adds its own fields. A rerun reads the record to continue the
+// repair, undo compares the store with it, and status shows it.
 type Record struct {
 	Format    int      `json:"format"`
 	Command   string   `json:"verb"`

@@ -70,7 +70,7 @@ func Notes(s *scan.Store, say, sayExpected func(string, ...any)) {
 
 // CheckSSTs checks the SSTs of the published store. It reads the SSTs that the repair tx has
 // written. The others only have to be there with their sizes: damage in them is older than the
-// repair. tx is nil if the backup of the repair is gone.
+// repair. tx is nil if the undo files of the repair are gone.
 func CheckSSTs(s *scan.Store, tx *journal.Tx) []rocks.Violation {
 	written := map[string]bool{}
 	if tx != nil {
@@ -94,11 +94,11 @@ func LockStore(fs fsys.FS, dir string, ov engine.Overrides, mode fsys.LockMode) 
 	return l, locks, err
 }
 
-// SaveSSTs chooses the files that a backup of the region r needs, and appends their paths to list.
+// SaveSSTs chooses the files that the undo of the region r needs, and appends their paths to list.
 // It writes nothing. It returns the number of SSTs that overlap the region.
 //
 // With Titan, it also adds all blob files, because only Titan knows which of them contain values of
-// the region. The backup keeps hard links, which take no space while the files exist.
+// the region. The undo files keep hard links, which take no space while the files exist.
 func SaveSSTs(s *scan.Store, r scan.Region, list *[]string) (ssts int) {
 	add := func(p string) {
 		if slices.Contains(*list, p) {

@@ -27,7 +27,7 @@ type Options struct {
 	Threads int // 0: the number in the store's agent.Host
 	Now     time.Time
 	Version string
-	// Typed are the flags that the backup keeps, so that status can print the command again.
+	// Typed are the flags that the undo files keep, so that status can print the command again.
 	Typed []hint.Flag
 	// Preview shows the planned change. Confirm then asks the operator, and false declines. Both
 	// may be nil.
@@ -78,7 +78,7 @@ func Define[A Arguments](commands ...Command) {
 	}
 }
 
-// Edit changes regions of one stopped store, with preview, backup and undo. Attach must have been
+// Edit changes regions of one stopped store, with a preview and undo files. Attach must have been
 // called beside the data of store and of each source, so that they answer the calls of this
 // package.
 func Edit(ctx context.Context, store rpc.Client, o Options) (*agent.Result, error) {

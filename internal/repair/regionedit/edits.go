@@ -90,7 +90,7 @@ func (e *Edits) MultiStore(peers []raftstate.Peer) {
 }
 
 // Tombstone marks the peer as destroyed. At the next start, TiKV deletes the peer's log. It also
-// deletes the data, because no region covers them any more. The backup keeps the SSTs that hold
+// deletes the data, because no region covers them any more. The undo files keep the SSTs that hold
 // these data.
 func (e *Edits) Tombstone(r scan.Region, raft *raftstate.RaftLocalState) (*agent.RegionResult,
 	error) {

@@ -11,8 +11,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
-// An edit records its arguments in the backup. After an interruption, only the same command with
-// the same arguments may continue it.
+// An edit records its arguments in the undo files. After an interruption, only the same command
+// with the same arguments may continue it.
 
 // record is the repair record of an edit.
 type record struct {
@@ -40,8 +40,8 @@ func (e *Edits) continueEarlierRun() (published bool, err error) {
 	return published, err
 }
 
-// readOwnRecord reads the record in the backup tx. It refuses that of another command, or one with
-// other arguments.
+// readOwnRecord reads the record in the undo files of tx. It refuses that of another command, or
+// one with other arguments.
 func (e *Edits) readOwnRecord(tx *journal.Tx) (*record, error) {
 	var r record
 	if err := tx.Plan(&r.Record); err != nil { // only the fields that all commands have

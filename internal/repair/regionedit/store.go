@@ -103,9 +103,9 @@ func (d *directory) begin(ctx context.Context, req request) (editStart, error) {
 	}
 	e := d.attachEdits(ctx, s, req, arguments)
 	published, err := e.continueEarlierRun()
-	hasEarlierBackup := e.Tx != nil // continueEarlierRun sets Tx
+	hasEarlierUndoFiles := e.Tx != nil // continueEarlierRun sets Tx
 	start := editStart{ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID,
-		Fenced: hasEarlierBackup, Published: published}
+		Fenced: hasEarlierUndoFiles, Published: published}
 	if err != nil {
 		return start, e.planning.Stopped(err)
 	}
@@ -142,10 +142,10 @@ func (d *directory) attachEdits(ctx context.Context, s *scan.Store, req request,
 	e.options = &agent.Options{Command: string(req.Command), Version: req.Version, Force: req.Force,
 		DryRun: req.DryRun, Now: req.Now, Typed: req.Typed, Say: rpc.SayOf(ctx)}
 	// Edits embeds the Part, which package agent writes. Part also has e.Change, the change of the
-	// files, and e.Tx, the backup. Both are still nil.
+	// files, and e.Tx, the undo files. Both are still nil.
 	e.Part = agent.Part{
 		Store:  s,
-		Record: e.buildRecord, // called when the backup is made
+		Record: e.buildRecord, // called when the undo files are made
 		Verify: e.verify,      // called when the change is published
 		Result: &agent.Result{Command: string(req.Command), Lines: []agent.RegionResult{},
 			Problems: []problem.Record{}, ClusterID: s.Ident.ClusterID, StoreID: s.Ident.StoreID},

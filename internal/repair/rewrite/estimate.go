@@ -62,8 +62,8 @@ func (w *Rewriter) Estimate(ctx context.Context, e *Effect) (*Estimate, error) {
 			}
 		}
 	}
-	// New SSTs, the records of the WAL with an index and a filter, and a MANIFEST like the old
-	// one. The backup needs no space: it consists of hard links.
+	// New SSTs, the records of the WAL with an index and a filter, and a MANIFEST like the old one.
+	// The undo files need no space: they are hard links.
 	const manifestBytes = 1 << 20
 	indexAndFilter := out.LogBytes / 8
 	out.Space += out.LogBytes + indexAndFilter + manifestBytes

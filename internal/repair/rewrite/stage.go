@@ -22,7 +22,7 @@ import (
 // under temporary names, and d lists the SSTs to add and to delete.
 //
 // Stage verifies the new SSTs, stages a new MANIFEST and CURRENT, and saves the replaced files in
-// the backup. RocksDB sees no change until the caller publishes tx. The MANIFEST takes its file
+// the undo files. RocksDB sees no change until the caller publishes tx. The MANIFEST takes its file
 // number from d.Change.NextNumber, which Stage advances.
 func (w *Rewriter) Stage(ctx context.Context, tx *journal.Tx, d *Draft) error {
 	s, db := w.store, w.store.DB

@@ -45,9 +45,9 @@ func afterRewinds(rewinds []scan.Rewind, ts mvcc.TS, value []byte) []byte {
 // maxInferredRewinds is how many rewinds findRewinds tells apart. Each lookup tries all of them.
 const maxInferredRewinds = 64
 
-// findRewinds sets x.rewinds. scan.Rewinds returns the rewinds that have left a backup or a marker
-// file in the data directory. findRewinds infers others from the data, unless the lost records were
-// in write-ahead logs (Unflushed).
+// findRewinds sets x.rewinds. scan.Rewinds returns the rewinds that have left undo files or a
+// marker file in the data directory. findRewinds infers others from the data, unless the lost
+// records were in write-ahead logs (Unflushed).
 //
 // GC never deletes a Put that is the newest version of its row. Suppose that the logs have such a
 // Put, and the store lacks it or its value, although no damage (x.lost) explains that. Then

@@ -59,7 +59,7 @@ func SeemsDamaged(s *scan.Store, threads int) (bool, error) {
 }
 
 // listFileChanges lists the damaged SSTs to write again (h.SSTs), the files to remove, and those to
-// save in the backup. It does not read intactSSTs again.
+// save in the undo files. It does not read intactSSTs again.
 func (h *Plan) listFileChanges(threads int, intactSSTs map[uint64]bool) error {
 	s := h.Store
 	if s.Layout.BadConfig != nil { // TiKV starts without the file, and writes a new one
@@ -82,8 +82,8 @@ func (h *Plan) listFileChanges(threads int, intactSSTs map[uint64]bool) error {
 	return nil
 }
 
-// saveOmittedSSTs lists for the backup the SSTs that a rebuilt MANIFEST omits. RocksDB would delete
-// them.
+// saveOmittedSSTs lists for the undo files the SSTs that a rebuilt MANIFEST omits. RocksDB would
+// delete them.
 func (h *Plan) saveOmittedSSTs(db *rocks.DB) {
 	if db == nil || db.Rebuilt == nil {
 		return

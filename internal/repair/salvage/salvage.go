@@ -48,8 +48,8 @@ type Plan struct {
 
 	// SSTs are the numbers of the SSTs to write again, without their unreadable parts.
 	SSTs map[uint64]bool
-	// Save are files for the backup that RocksDB would delete, because the rebuilt MANIFEST lacks
-	// them.
+	// Save are the files that RocksDB would delete, because the rebuilt MANIFEST lacks them. The
+	// undo files keep them.
 	Save []string
 	// Remove are files that must not stay in the store.
 	Remove []string

@@ -114,7 +114,7 @@ func examineFiles(fs fsys.FS, p *problem.RowsNotSaved, parts []*Repair, look Loo
 func (g *group) refuseUnsavedRows() error {
 	var chosen []*DirStatus
 	for _, d := range g.dirs {
-		chosen = append(chosen, &DirStatus{Dir: d.Dir(), Repairs: []*Repair{d.Backup}})
+		chosen = append(chosen, &DirStatus{Dir: d.Dir(), Repairs: []*Repair{d.Repair}})
 	}
 	var problems []problem.Problem
 	for _, p := range LookAtRows(g.options.ControlFS, chosen, FullLook) {
@@ -129,8 +129,8 @@ func (g *group) refuseUnsavedRows() error {
 func (g *group) addOtherStores(p *problem.RowsNotSaved) {
 	isFirst := func(d *groupDir) bool { return d.Dir() == p.Dirs[0] }
 	first := g.dirs[slices.IndexFunc(g.dirs, isFirst)]
-	p.OtherStores = slices.DeleteFunc(slices.Clone(first.Backup.OtherStores), func(id uint64) bool {
-		return slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Backup.StoreID == id })
+	p.OtherStores = slices.DeleteFunc(slices.Clone(first.Repair.OtherStores), func(id uint64) bool {
+		return slices.ContainsFunc(g.dirs, func(d *groupDir) bool { return d.Repair.StoreID == id })
 	})
 	if all := first.otherPlaces(); len(p.OtherStores) > 0 && len(all) > len(p.Dirs) {
 		p.Dirs, p.OtherStores = all, nil
@@ -143,7 +143,7 @@ func (g *group) addOtherStores(p *problem.RowsNotSaved) {
 func (g *group) voidRows() (voided []string) {
 	fs := g.options.ControlFS
 	for _, d := range g.dirs {
-		b := d.Backup
+		b := d.Repair
 		if fs == nil || b.Unchanged { // a newer rewind may have taken over the file
 			continue
 		}

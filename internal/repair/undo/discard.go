@@ -40,7 +40,7 @@ func (l *directory) chooseToDiscard() (*Chosen, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, b := findBackup([]*DirStatus{{Repairs: all}}, l.tx.J.PlanID)
+	_, b := findUndoFiles([]*DirStatus{{Repairs: all}}, l.tx.J.PlanID)
 	if b == nil { // without the lock, another discard may be faster
 		b = &Repair{RepairID: l.tx.J.PlanID, PlanID: l.tx.J.PlanID, Unchanged: true}
 	} else {
@@ -48,12 +48,12 @@ func (l *directory) chooseToDiscard() (*Chosen, error) {
 	}
 	b.Unchanged = b.Unchanged || b.Discarded && b.hasOpenSteps()
 	l.chosen = b
-	return &Chosen{Backup: b, Places: recordedStores(l.tx), SameHost: l.tx.OnSameHost()},
+	return &Chosen{Repair: b, Places: recordedStores(l.tx), SameHost: l.tx.OnSameHost()},
 		l.tx.MayDiscard()
 }
 
-// askDiscard deletes the backup.
-var askDiscard = rpc.New("backups/discard", (*directory).discard).Checked(rpc.NotNil)
+// askDiscard deletes the undo files.
+var askDiscard = rpc.New("undo/discard", (*directory).discard).Checked(rpc.NotNil)
 
 func (l *directory) discard(context.Context, rpc.Empty) (*Repair, error) {
 	if !l.request.LeavePD {
@@ -67,9 +67,9 @@ func (l *directory) deleteUndoFiles() error {
 	markRewind := func() error { return scan.MarkRewind(l.fs, l.dir, t) }
 	b.Discarded = false
 	if b.hasOpenSteps() && !t.J.Unfenced {
-		// This reads the files again, because describeBackup ignores errors, and a passing error
+		// This reads the files again, because describeRepair ignores errors, and a passing error
 		// must not cost the record.
-		record, result, err := agent.ShortenRecord(t, summarizeBackup)
+		record, result, err := agent.ShortenRecord(t, summarizeRepair)
 		if err == nil {
 			b.Discarded = true
 			return t.Reduce(record, result, markRewind)
@@ -83,13 +83,13 @@ func (l *directory) deleteUndoFiles() error {
 	return t.Discard(markRewind, func() error { return l.saveLoss(b) })
 }
 
-// needsNoLock tells whether discard may delete the backup of t while another process has locked the
-// directory. If that process is a server, no harm is done: no server reads a backup. But it could
-// be an undo, which needs the backup.
+// needsNoLock tells whether discard may delete the undo files of t while another process has locked
+// the directory. If that process is a server, no harm is done: no server reads undo files. But it
+// could be an undo, which needs the undo files.
 //
 // So the result is true in only three cases. The repair is done, and undo would refuse it. Or the
 // repair is done, and the directory is of PD, which works without the saved files. Or an earlier
-// discard has already begun to delete the backup.
+// discard has already begun to delete the undo files.
 func (l *directory) needsNoLock(t *journal.Tx) bool {
 	switch t.J.State {
 	case journal.Done:
@@ -110,7 +110,7 @@ type ClosedRepair struct {
 }
 
 // closedPrefix begins the name of the file with a ClosedRepair, in the data directory.
-const closedPrefix = journal.BackupRoot + ".result-"
+const closedPrefix = journal.UndoRoot + ".result-"
 
 func (l *directory) saveLoss(b *Repair) error {
 	if !b.Done() || b.loss.IsEmpty() {
@@ -143,7 +143,7 @@ func ListClosed(dirs []*DirStatus) (all []ClosedRepair) {
 	for _, d := range dirs {
 		for _, c := range d.Closed {
 			isSame := func(known ClosedRepair) bool { return known.RepairID == c.RepairID }
-			if open, _ := findBackup(dirs, c.RepairID); open < 0 &&
+			if open, _ := findUndoFiles(dirs, c.RepairID); open < 0 &&
 				!slices.ContainsFunc(all, isSame) {
 				all = append(all, c)
 			}

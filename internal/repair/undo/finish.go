@@ -42,7 +42,7 @@ func (r *clusterRepair) isLeftToClean() bool {
 
 func (j dirJournal) isUnfinishedStore() bool { return j.isStore() && j.State != journal.Done }
 
-// hasTypedFlags is false for old backups, which lack the flags of the original command.
+// hasTypedFlags is false for old undo files, which lack the flags of the original command.
 func (r *clusterRepair) hasTypedFlags() bool { return r.Typed != nil }
 
 func (r *clusterRepair) unfinishedDirs() (dirs []string) {
@@ -95,7 +95,7 @@ func (r *clusterRepair) lacksLookInPaths() bool {
 func (r *clusterRepair) localPlanFile() string {
 	for _, j := range r.journals {
 		if j.Plan != nil && !transport.Parse(j.dir.Dir).Remote() {
-			return j.dir.Dir + "/" + journal.BackupRoot + "/" + r.RepairID + "/plan.json"
+			return j.dir.Dir + "/" + journal.UndoRoot + "/" + r.RepairID + "/plan.json"
 		}
 	}
 	return ""

@@ -1,5 +1,6 @@
-// Package undo is about the backups that repairs leave in the directories of stores and of PD. It
-// says in which state each repair is, takes it back, releases its fence, and deletes its backup.
+// Package undo is about the undo files that repairs leave in the directories of stores and of PD.
+// It says in which state each repair is, takes it back, releases its fence, and deletes its undo
+// files.
 //
 // state.go has the states. Package recommend decides the action that follows each.
 package undo
@@ -25,7 +26,7 @@ type DirStatus struct {
 	Repairs  []*Repair
 	Journals []Journal // of Repairs
 	// Mark is a message about a panic_mark_file that belongs to none of the Repairs. TiKV has
-	// written that file, or a repair whose backup is lost.
+	// written that file, or a repair whose undo files are lost.
 	Mark string
 	PD   bool
 	// Closed are the losses of repairs whose record discard has deleted, too.
@@ -53,7 +54,7 @@ type choice struct {
 	Discard  bool // else undo
 	RepairID string
 	Plan     agent.PlanFile
-	// Optional: it is no error if the directory has no backup of RepairID.
+	// Optional: it is no error if the directory has no undo files of RepairID.
 	Optional bool
 	// LeavePD is set if the operator has given directories of PD, so the caller handles them.
 	// Otherwise each store also handles the directories of PD that are on its own host.
@@ -63,9 +64,9 @@ type choice struct {
 
 // Chosen is the answer of askChoose.
 type Chosen struct {
-	// Backup is the chosen repair. Backup.Unchanged is set if the directory has nothing to undo or
+	// Repair is the chosen repair. Repair.Unchanged is set if the directory has nothing to undo or
 	// to discard.
-	Backup *Repair
+	Repair *Repair
 	// Before has the fingerprints of all stores that the plan of the repair changes, by store id.
 	Before    map[uint64]replicastate.Fingerprint
 	ClusterID uint64
@@ -78,7 +79,7 @@ type Chosen struct {
 }
 
 // Locate implements rpc.Located.
-func (c *Chosen) Locate(h rpc.Host) { c.Backup.Locate(h) }
+func (c *Chosen) Locate(h rpc.Host) { c.Repair.Locate(h) }
 
 // StatusAll returns the Brief status of each directory. One that fails does not stop the others.
 func StatusAll[S rpc.Client](ctx context.Context, dirs []S) []*DirStatus {
@@ -147,9 +148,9 @@ func UndoAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, erro
 		return nil, g.explainStop(err)
 	}
 	for _, d := range g.dirs {
-		d.Backup.VoidedRows = voided
+		d.Repair.VoidedRows = voided
 		if d.IsCopy { // the files are about the original, which is still without the rows
-			d.Backup.RowsFiles = nil
+			d.Repair.RowsFiles = nil
 		}
 	}
 	return g.results(), nil
@@ -173,13 +174,13 @@ func (g *group) runUndoSteps(ctx context.Context) error {
 	if g.options.Until != "" { // each step that Until can name is done
 		return nil
 	}
-	// The repair may also have moved PD's region cache (region-meta) into a backup. The backups of
-	// the stores record these directories of PD. Undo the repair there, too.
+	// The repair may also have moved PD's region cache (region-meta) into undo files. The undo
+	// files of the stores record these directories of PD. Undo the repair there, too.
 	if err := g.runInRecordedPDs(ctx); err != nil {
 		return err
 	}
 	return g.each(ctx, func(ctx context.Context, d *groupDir) error {
-		return d.setBackup(askRelease.Of(ctx, d, stayFenced))
+		return d.setRepair(askRelease.Of(ctx, d, stayFenced))
 	})
 }
 
@@ -194,8 +195,8 @@ func (g *group) restoreFiles(ctx context.Context, onlyGiven bool) error {
 	})
 }
 
-// DiscardAll deletes the backups of one repair, if it is finished or undone in all directories. It
-// returns a result for each directory. discard.go says what it keeps.
+// DiscardAll deletes the undo files of one repair, if it is finished or undone in all directories.
+// It returns a result for each directory. discard.go says what it keeps.
 func DiscardAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, error) {
 	const discard = true
 	g := newGroup(dirs, o, discard)
@@ -209,16 +210,16 @@ func DiscardAll(ctx context.Context, dirs []rpc.Client, o Options) ([]*Repair, e
 	if err := g.confirm(); err != nil {
 		return nil, err
 	}
-	// The directories of PD come first, because only the backups of the stores name them.
+	// The directories of PD come first, because only the undo files of the stores name them.
 	if err := g.runInRecordedPDs(ctx); err != nil {
 		return nil, g.explainStop(err)
 	}
 	err := g.each(ctx, func(ctx context.Context, d *groupDir) error {
 		b, err := askDiscard.Of(ctx, d, rpc.Empty{})
 		if err == nil { // only the control host has seen the files
-			b.RowsUnsaved, b.RowsSavedIn = d.Backup.RowsUnsaved, d.Backup.RowsSavedIn
+			b.RowsUnsaved, b.RowsSavedIn = d.Repair.RowsUnsaved, d.Repair.RowsSavedIn
 		}
-		return d.setBackup(b, err)
+		return d.setRepair(b, err)
 	})
 	if err != nil {
 		return nil, g.explainStop(err)
@@ -240,7 +241,7 @@ type group struct {
 	others  []*groupDir
 	missing []uint64
 	// unfenceableDir is the directory of a store that the repair has not changed, and that has lost
-	// its backup. Such a store cannot be fenced. findOthers sets it.
+	// its undo files. Such a store cannot be fenced. findOthers sets it.
 	unfenceableDir string
 }
 
@@ -258,10 +259,10 @@ type groupDir struct {
 	notes []string
 }
 
-// setBackup stores the answer of a step, unless the step has failed. It returns err.
-func (d *groupDir) setBackup(b *Repair, err error) error {
+// setRepair stores the answer of a step, unless the step has failed. It returns err.
+func (d *groupDir) setRepair(b *Repair, err error) error {
 	if err == nil {
-		d.Backup = b
+		d.Repair = b
 	}
 	return err
 }
@@ -299,7 +300,7 @@ func (g *group) close() {
 // same command finds such a fence, and continues.
 func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) error) error {
 	one := func(ctx context.Context, _ int, d *groupDir) error {
-		if d.Backup != nil && d.Backup.Unchanged {
+		if d.Repair != nil && d.Repair.Unchanged {
 			return nil
 		}
 		err := step(ctx, d)
@@ -308,7 +309,7 @@ func (g *group) each(ctx context.Context, step func(context.Context, *groupDir) 
 		}
 		// PD works without its region cache. Turn the error into a note, and skip this directory in
 		// the later steps.
-		d.Backup = &Repair{RepairID: g.repairID, PlanID: g.repairID, Unchanged: true,
+		d.Repair = &Repair{RepairID: g.repairID, PlanID: g.repairID, Unchanged: true,
 			Notes: []string{metaFailureNote(g.discard, d.Dir(), err)}}
 		return nil
 	}
@@ -439,8 +440,8 @@ func (g *group) isCovered(b *Repair, statuses []*DirStatus) bool {
 func (g *group) confirm() error {
 	var chosen []*Repair
 	for _, d := range g.dirs {
-		if !d.Backup.Unchanged {
-			chosen = append(chosen, d.Backup)
+		if !d.Repair.Unchanged {
+			chosen = append(chosen, d.Repair)
 		}
 	}
 	if g.options.Confirm == nil || len(chosen) == 0 {
@@ -454,8 +455,8 @@ func (g *group) confirm() error {
 // the stores that were not given.
 func (g *group) results() (all []*Repair) {
 	for _, d := range g.dirs {
-		d.Backup.Notes = append(d.Backup.Notes, d.notes...)
-		all = append(all, d.Backup)
+		d.Repair.Notes = append(d.Repair.Notes, d.notes...)
+		all = append(all, d.Repair)
 	}
 	if i := slices.IndexFunc(all, func(b *Repair) bool { return !b.Unchanged }); i >= 0 {
 		all[i].Notes = append(all[i].Notes, g.otherNotes()...)
@@ -471,7 +472,7 @@ func (g *group) explainStop(err error) error {
 	var dirs []string
 	for _, d := range g.dirs {
 		dirs = append(dirs, d.Dir())
-		g.repairID = cmp.Or(g.repairID, d.Backup.RepairID)
+		g.repairID = cmp.Or(g.repairID, d.Repair.RepairID)
 	}
 	e := &errs.Error{Class: errs.ErrPartial, Op: g.command() + " stopped part way", Err: err}
 	if errors.Is(err, context.Canceled) && !transport.Unreachable(err) {

@@ -17,7 +17,7 @@ func removeLeftovers(ctx context.Context, dirs []rpc.Client) {
 	}
 }
 
-var askRemoveSpilled = rpc.New("backups/remove-spilled", (*directory).removeSpilled)
+var askRemoveSpilled = rpc.New("undo/remove-spilled", (*directory).removeSpilled)
 
 func (l *directory) removeSpilled(context.Context, rpc.Empty) (rpc.Empty, error) {
 	if there, err := fsys.Exists(l.fs, l.spillDir()); !there {

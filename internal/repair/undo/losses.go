@@ -20,9 +20,9 @@ import (
 // changesData tells whether a repair is in place, and can have lost data.
 func (j Journal) changesData() bool { return isInPlace(j.State) && j.Command != clean.Command }
 
-// summarizeBackup returns the loss of one repair. p is nil for a command without a plan, and res is
+// summarizeRepair returns the loss of one repair. p is nil for a command without a plan, and res is
 // nil while the repair is unfinished. forced has the names in --force.
-func summarizeBackup(t *journal.Tx, p *plan.Plan, res *agent.Result,
+func summarizeRepair(t *journal.Tx, p *plan.Plan, res *agent.Result,
 	forced []string) *loss.Summary {
 	switch {
 	case res != nil && t.IsRecord():

@@ -20,8 +20,8 @@ import (
 // in order to fence them. In a group, dirs are the given directories, and others the ones found
 // here.
 //
-// The backup of a given store has the places of all stores: DIR or HOST:DIR. That store is not
-// trusted, so undo writes only to a directory that has a backup of the same repair.
+// The undo files of a given store have the places of all stores: DIR or HOST:DIR. That store is not
+// trusted, so undo writes only to a directory that has undo files of the same repair.
 
 // findOthers locks the stores of the repair that were not given, as far as they can be reached. It
 // refuses if one of them cannot be undone.
@@ -30,9 +30,9 @@ func (g *group) findOthers(ctx context.Context) error {
 	if i < 0 {
 		return nil
 	}
-	g.repairID = g.dirs[i].Backup.RepairID
+	g.repairID = g.dirs[i].Repair.RepairID
 	search := &storeSearch{group: g, reference: g.dirs[i], wanted: map[uint64]bool{}}
-	for _, id := range g.dirs[i].Backup.OtherStores {
+	for _, id := range g.dirs[i].Repair.OtherStores {
 		search.wanted[id] = true
 	}
 	if err := search.crossOffGiven(ctx); err != nil {
@@ -45,15 +45,15 @@ func (g *group) findOthers(ctx context.Context) error {
 	return nil
 }
 
-// needsUndoWithOthers tells whether d still needs the undo, and its backup names other stores.
+// needsUndoWithOthers tells whether d still needs the undo, and its undo files name other stores.
 func (d *groupDir) needsUndoWithOthers() bool {
-	return !d.Backup.Unchanged && len(d.Backup.OtherStores) > 0
+	return !d.Repair.Unchanged && len(d.Repair.OtherStores) > 0
 }
 
 // storeSearch is a checklist of the stores of a repair. Each store that turns up is crossed off.
 type storeSearch struct {
 	group *group
-	// reference is the given store whose backup lists the stores.
+	// reference is the given store whose undo files list the stores.
 	reference *groupDir
 	// wanted has the ids of the stores that are not crossed off yet.
 	wanted map[uint64]bool
@@ -62,13 +62,13 @@ type storeSearch struct {
 func (s *storeSearch) crossOff(storeID uint64) { delete(s.wanted, storeID) }
 func (s *storeSearch) isComplete() bool        { return len(s.wanted) == 0 }
 
-// crossOffGiven crosses off the given stores, first those whose backup tells their id.
+// crossOffGiven crosses off the given stores, first those whose undo files tell their id.
 func (s *storeSearch) crossOffGiven(ctx context.Context) error {
 	for _, d := range s.group.dirs {
-		s.crossOff(d.Backup.StoreID)
+		s.crossOff(d.Repair.StoreID)
 	}
 	for _, d := range s.group.dirs {
-		if err := s.checkStoreWithoutBackup(ctx, d); err != nil {
+		if err := s.checkStoreWithoutUndoFiles(ctx, d); err != nil {
 			return err
 		}
 	}
@@ -114,36 +114,37 @@ func (s *storeSearch) visit(ctx context.Context, store rpc.Client) error {
 	if err != nil {
 		return err
 	}
-	s.crossOff(d.Backup.StoreID)
-	return s.checkStoreWithoutBackup(ctx, d)
+	s.crossOff(d.Repair.StoreID)
+	return s.checkStoreWithoutUndoFiles(ctx, d)
 }
 
-// showsUnwantedStore tells whether b is a backup of this repair, from a store that is not wanted.
+// showsUnwantedStore tells whether b describes this repair, from a store that is not wanted.
 func (s *storeSearch) showsUnwantedStore(b *Repair) bool {
 	repairBegan := b.State != ""
 	return b.RepairID == s.group.repairID && repairBegan && !s.wanted[b.StoreID]
 }
 
-// lockOther adds a store to g.others, locks it, and selects its backup of the repair. The backup
-// may be absent (Optional), and the store must not touch directories of PD (LeavePD).
+// lockOther adds a store to g.others, locks it, and selects its undo files of the repair. The undo
+// files may be absent (Optional), and the store must not touch directories of PD (LeavePD).
 func (g *group) lockOther(ctx context.Context, store rpc.Client) (*groupDir, error) {
 	d := &groupDir{Client: store, other: true,
 		request: choice{RepairID: g.repairID, Optional: true, LeavePD: true}}
 	g.others = append(g.others, d) // before the lock, so that close unlocks it after an error, too
 	chosen, err := askChoose.Of(ctx, d, d.request)
 	if err != nil {
-		d.Backup = &Repair{Unchanged: true} // so the later steps skip d
+		d.Repair = &Repair{Unchanged: true} // so the later steps skip d
 		return nil, err
 	}
 	d.Chosen = *chosen
 	return d, nil
 }
 
-// checkStoreWithoutBackup reads the data of a store whose id no backup tells. It crosses the store
-// off if it needs no undo, and refuses if the repair has changed it. It ignores other directories.
-func (s *storeSearch) checkStoreWithoutBackup(ctx context.Context, d *groupDir) error {
-	hasBackup, isPD := d.Backup.StoreID != 0, d.onlyPDCache
-	if s.isComplete() || hasBackup || isPD {
+// checkStoreWithoutUndoFiles reads the data of a store whose id no undo files tell. It crosses the
+// store off if it needs no undo, and refuses if the repair has changed it. It ignores other
+// directories.
+func (s *storeSearch) checkStoreWithoutUndoFiles(ctx context.Context, d *groupDir) error {
+	hasUndoFiles, isPD := d.Repair.StoreID != 0, d.onlyPDCache
+	if s.isComplete() || hasUndoFiles || isPD {
 		return nil
 	}
 	current, err := askFingerprint.Of(ctx, d, rpc.Empty{})
@@ -162,15 +163,15 @@ func (s *storeSearch) checkStoreWithoutBackup(ctx context.Context, d *groupDir) 
 		return nil
 	}
 	if _, changedByPlan := oldFingerprints[current.StoreID]; changedByPlan {
-		return s.group.backupGoneError(d, current.StoreID)
+		return s.group.undoFilesGoneError(d, current.StoreID)
 	}
-	// The store is idle in the plan. It needs no undo, but cannot be fenced without a backup.
+	// The store is idle in the plan. It needs no undo, but cannot be fenced without undo files.
 	s.crossOff(current.StoreID)
 	s.group.unfenceableDir = d.Dir()
 	return nil
 }
 
-func (g *group) backupGoneError(d *groupDir, storeID uint64) error {
+func (g *group) undoFilesGoneError(d *groupDir, storeID uint64) error {
 	return &errs.Error{Class: errs.ErrPlanMismatch, Op: "undo " + g.repairID, Path: d.Dir(),
 		Reason: fmt.Sprintf("the repair has also changed store %d, and its undo files are gone; "+
 			"nothing was written", storeID),
@@ -182,8 +183,8 @@ func (g *group) hasOthersToUndo() bool {
 	return slices.ContainsFunc(g.others, func(d *groupDir) bool {
 		// Before has only the stores that the plan changes. isInPlace: the change is not undone
 		// yet.
-		_, changed := d.Before[d.Backup.StoreID]
-		return changed && d.Backup.isInPlace()
+		_, changed := d.Before[d.Repair.StoreID]
+		return changed && d.Repair.isInPlace()
 	})
 }
 
@@ -208,9 +209,9 @@ func (g *group) checkAllCanBeFenced() error {
 func (g *group) otherNotes() (notes []string) {
 	var fenced, freed []string
 	for _, d := range g.others {
-		if d.Backup.Fenced {
+		if d.Repair.Fenced {
 			fenced = append(fenced, d.Dir())
-		} else if !d.Backup.Unchanged && d.Backup.Undone() {
+		} else if !d.Repair.Unchanged && d.Repair.Undone() {
 			freed = append(freed, d.Dir())
 		}
 	}

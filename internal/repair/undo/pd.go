@@ -10,9 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
-// A repair moves region-meta, PD's stored copy of the regions, into a backup in PD's directory.
+// A repair moves region-meta, PD's stored copy of the regions, into undo files in PD's directory.
 // undo must put it back, and discard must delete it, even if the operator names only the stores. So
-// the backup of a store lists these directories of PD, in Result.PDDirs.
+// the undo files of a store list these directories of PD, in Result.PDDirs.
 //
 // Each store's own undo or discard handles the listed directories on its host. That is enough if
 // the store and PD are on the control host. In the other cases, this file connects to the
@@ -24,7 +24,7 @@ import (
 //
 // A group is one run of undo or discard, and g.dirs are the directories that it was given.
 
-// recordedPD is a directory of PD that the backup of a store lists.
+// recordedPD is a directory of PD that the undo files of a store list.
 type recordedPD struct {
 	store  *groupDir // its notes get the messages about the directory
 	listed string    // DIR or HOST:DIR
@@ -47,8 +47,8 @@ func (g *group) runInRecordedPDs(ctx context.Context) error {
 	return g.connectAndRun(ctx, toReach)
 }
 
-// recordedPDs returns the directories of PD that the stores' backups list, and that the operator
-// has not given.
+// recordedPDs returns the directories of PD that the undo files of the stores list, and that the
+// operator has not given.
 func (g *group) recordedPDs() (all []recordedPD) {
 	seen, givenPDs := map[string]bool{}, 0
 	for _, d := range g.dirs {
@@ -58,10 +58,10 @@ func (g *group) recordedPDs() (all []recordedPD) {
 		}
 	}
 	for _, d := range g.dirs {
-		if d.Backup.Result == nil || givenPDs >= len(d.Backup.Result.PDDirs) {
+		if d.Repair.Result == nil || givenPDs >= len(d.Repair.Result.PDDirs) {
 			continue // all are given, perhaps by other names
 		}
-		for _, dir := range d.Backup.Result.PDDirs {
+		for _, dir := range d.Repair.Result.PDDirs {
 			if seen[dir] {
 				continue
 			}
@@ -114,16 +114,16 @@ func (g *group) connectAndRun(ctx context.Context, pds []recordedPD) error {
 	return nil
 }
 
-// runInRecordedPD runs the command in the first place of pd that has the backup. dirs and status
-// have one element for each place.
+// runInRecordedPD runs the command in the first place of pd that has the undo files. dirs and
+// status have one element for each place.
 func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []rpc.Client,
 	status []*DirStatus) error {
-	if i, backup := findBackup(status, pd.store.Backup.RepairID); i >= 0 {
-		err := g.undoOrDiscardPD(ctx, pd, dirs[i], backup)
+	if i, found := findUndoFiles(status, pd.store.Repair.RepairID); i >= 0 {
+		err := g.undoOrDiscardPD(ctx, pd, dirs[i], found)
 		return g.turnFailureIntoNote(pd, dirs[i].Dir(), err)
 	}
 	if slices.ContainsFunc(status, func(s *DirStatus) bool { return s.PD }) {
-		return nil // PD is there, but the backup was discarded, or never made
+		return nil // PD is there, but the undo files were discarded, or never made
 	}
 	if err := status[0].Err; err != nil {
 		return g.turnFailureIntoNote(pd, pd.listed, err)
@@ -133,13 +133,13 @@ func (g *group) runInRecordedPD(ctx context.Context, pd recordedPD, dirs []rpc.C
 }
 
 func (g *group) undoOrDiscardPD(ctx context.Context, pd recordedPD, dir rpc.Client,
-	backup *Repair) error {
-	options := Options{RepairID: pd.store.Backup.RepairID}
+	found *Repair) error {
+	options := Options{RepairID: pd.store.Repair.RepairID}
 	if g.discard {
 		_, err := DiscardAll(ctx, []rpc.Client{dir}, options)
 		return err
 	}
-	if backup.Undone() {
+	if found.Undone() {
 		return nil
 	}
 	if _, err := UndoAll(ctx, []rpc.Client{dir}, options); err != nil {
@@ -158,9 +158,9 @@ func (g *group) turnFailureIntoNote(pd recordedPD, dir string, err error) error 
 	return nil
 }
 
-// findBackup returns the index of the first directory with a backup of a repair, and that backup.
-// The index is -1 if no directory has one.
-func findBackup(dirs []*DirStatus, repairID string) (int, *Repair) {
+// findUndoFiles returns the index of the first directory with undo files of a repair, and the
+// repair there. The index is -1 if no directory has one.
+func findUndoFiles(dirs []*DirStatus, repairID string) (int, *Repair) {
 	for i, d := range dirs {
 		for _, b := range d.Repairs {
 			if b.RepairID == repairID {
@@ -173,7 +173,7 @@ func findBackup(dirs []*DirStatus, repairID string) (int, *Repair) {
 
 // noteSkippedPD notes that the command is still to be done in a directory of PD.
 func (g *group) noteSkippedPD(pd recordedPD, dir, reason string) {
-	next := g.rerunCommand(pd.store.Backup.RepairID, dir)
+	next := g.rerunCommand(pd.store.Repair.RepairID, dir)
 	if g.options.Spell != nil {
 		next = g.options.Spell(next)
 	}

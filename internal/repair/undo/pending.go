@@ -57,7 +57,7 @@ func (r *clusterRepair) findPending(s State, place relocation.Status) Pending {
 	}
 	for _, j := range slices.Backward(r.journals) {
 		if j.Fenced && (j.State == journal.Unreadable || j.State == "") {
-			p.LostJournal = fmt.Sprintf("%s/%s/%s/journal.json", j.dir.Dir, journal.BackupRoot,
+			p.LostJournal = fmt.Sprintf("%s/%s/%s/journal.json", j.dir.Dir, journal.UndoRoot,
 				r.RepairID)
 		}
 	}

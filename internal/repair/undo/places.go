@@ -7,9 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 )
 
-// The backup of a store records the places of all stores of its repair, as the repair reached them.
-// An undo may be typed on another machine, where the same names mean other directories. This file
-// translates them. For example:
+// The undo files of a store record the places of all stores of its repair, as the repair reached
+// them. An undo may be typed on another machine, where the same names mean other directories. This
+// file translates them. For example:
 //
 //	recorded       undo is given   undo looks at
 //	h:/a  k:/b     h:/a            h:/a  k:/b
@@ -44,8 +44,8 @@ func (d *groupDir) otherPlaces() (places []string) {
 	return places
 }
 
-// recordedStores returns the places of the stores of a repair, from its backup t. It returns nil if
-// the backup has no readable list of them.
+// recordedStores returns the places of the stores of a repair, from its undo files t. It returns
+// nil if the undo files have no readable list of them.
 func recordedStores(t *journal.Tx) []string {
 	var r anyRecord
 	if err := t.Plan(&r); err != nil || r.Preview == nil {

@@ -12,12 +12,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 )
 
-// region-meta is PD's database of region descriptors. A repair moves it into a backup inside PD's
-// directory, with the same repair id as the backups of the stores. The result in a store's backup
-// lists these directories. So undo and discard of a store can treat PD, too.
+// region-meta is PD's database of region descriptors. A repair moves it into undo files inside PD's
+// directory, with the same repair id as the undo files of the stores. The result in the undo files
+// of a store lists these directories. So undo and discard of a store can treat PD, too.
 //
-// In this file, t is the backup of the store, and t.J its journal. notes are lines for the
-// operator.
+// In this file, t has the undo files of the store, and t.J is their journal. notes are lines for
+// the operator.
 
 const metaIsBack = "PD's region cache (region-meta) is restored: "
 
@@ -25,8 +25,8 @@ const metaIsBack = "PD's region cache (region-meta) is restored: "
 // the repaired store it only adds a note: these directories belong to the original.
 func pdDirsOf(t *journal.Tx, notes *[]string) []string {
 	r := new(agent.Result)
-	// Without a readable result, no directory is known. If the result was never written, PD has
-	// no backup: a repair moves region-meta only after it has written all results.
+	// Without a readable result, no directory is known. If the result was never written, PD has no
+	// undo files: a repair moves region-meta only after it has written all results.
 	if t.Result(r) != nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func restoreMeta(fs fsys.FS, t *journal.Tx, notes *[]string) error {
 	return nil
 }
 
-// discardMeta deletes the backups of region-meta that belong to a repair.
+// discardMeta deletes the undo files of region-meta that belong to a repair.
 func discardMeta(fs fsys.FS, t *journal.Tx) (notes []string) {
 	for _, dir := range pdDirsOf(t, &notes) {
 		if _, err := journal.Open(fs, dir, t.J.PlanID); err != nil {

@@ -66,6 +66,6 @@ func TestRegionMetaAside(t *testing.T) {
 		}
 	}
 	if there, err := fsys.Exists(fs, "/pd/tikv-repair/recover-1"); there || err != nil {
-		t.Errorf("discard leaves the backup of region-meta: %v", err)
+		t.Errorf("discard leaves the undo directory of region-meta: %v", err)
 	}
 }

@@ -30,8 +30,8 @@ import (
 const maxResults = 10000
 
 // ReadResults reads results of apply. path is either a file with one or more results in JSON, or a
-// data directory. For a directory, it returns the result in the backup of the plan p; nil if there
-// is none. It skips Result.Lines, the details of each region.
+// data directory. For a directory, it returns the result in the undo files of the plan p; nil if
+// there is none. It skips Result.Lines, the details of each region.
 func ReadResults(fs fsys.FS, path string, p *plan.Plan) ([]*agent.Result, error) {
 	st, err := fs.Stat(path)
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // After an interrupted repair, status prints the command that continues it, such as "recover
-// --failed-stores 4,5 --pd PD-DIR DIR1 DIR2". This file rebuilds that command from the backups:
+// --failed-stores 4,5 --pd PD-DIR DIR1 DIR2". This file rebuilds that command from the undo files:
 // from the plan, and from the flags that the operator typed (Typed).
 
 // recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
@@ -52,7 +52,7 @@ func (r *clusterRepair) recoverOrResetCommand(pds, stores []string) hint.Message
 	return hint.Say("`%s %s %D`", words, hint.PDFlags(pds), stores)
 }
 
-// The backups come from hosts that are not trusted, so status prints only the commands and flags
+// The undo files come from hosts that are not trusted, so status prints only the commands and flags
 // that are listed here. None of them runs another program, or answers a prompt.
 //
 // Each list of flags extends the one before it.
@@ -74,7 +74,7 @@ var (
 		"apply-tail"}
 )
 
-// Repeatable returns those flags of a command that its backup keeps. The result is not nil.
+// Repeatable returns those flags of a command that its undo files keep. The result is not nil.
 func Repeatable(typed []hint.Flag) []hint.Flag {
 	return slices.DeleteFunc(append([]hint.Flag{}, typed...),
 		func(f hint.Flag) bool { return !slices.Contains(allFlags, f.Name) })

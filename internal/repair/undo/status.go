@@ -21,7 +21,7 @@ import (
 
 // Repair describes one repair of a data directory, for status, undo and discard.
 //
-// A directory keeps one backup for each repair, and undo takes them back from the newest to the
+// A directory keeps undo files for each repair, and undo reverts the repairs from the newest to the
 // oldest. A repair is "in place" from its beginning until it is completely undone.
 type Repair struct {
 	RepairID string `json:"repair_id"`
@@ -50,8 +50,8 @@ type Repair struct {
 	RawUnsaved int64 `json:"raw_entries_unsaved,omitempty"`
 	// VoidedRows are the new names of these files after an undo.
 	VoidedRows []string `json:"voided_deleted_rows_files,omitempty"`
-	// SavedFiles and SavedBytes count the files in the backup. They are hard links: they take space
-	// only after TiKV has deleted its own files.
+	// SavedFiles and SavedBytes count the undo files. They are hard links: they take space only
+	// after TiKV has deleted its own files.
 	SavedFiles int    `json:"saved_files"`
 	SavedBytes int64  `json:"saved_bytes"`
 	Fenced     bool   `json:"fenced"`
@@ -62,8 +62,8 @@ type Repair struct {
 	// Error is why the last run of an unfinished repair stopped, if that run could still write it
 	// down.
 	Error string `json:"error,omitempty"`
-	// WrittenAgain are the backup's paths of files that were written again after the repair had
-	// moved them away. For example, a start of TiKV that the fence stops writes last_tikv.toml.
+	// WrittenAgain are the undo files that were written again after the repair had moved them away.
+	// For example, a start of TiKV that the fence stops writes last_tikv.toml.
 	WrittenAgain []string `json:"written_again,omitempty"`
 	// OtherStores have parts in the same plan. An undo must undo them, too.
 	OtherStores []uint64 `json:"other_stores,omitempty"`
@@ -86,7 +86,7 @@ type Repair struct {
 	// Cluster is the state of the entire cluster. Only the command status sets it.
 	Cluster *State `json:"cluster_state,omitempty"`
 
-	// journal has the facts for StateOf. describeBackup sets it.
+	// journal has the facts for StateOf. describeRepair sets it.
 	journal Journal
 	// before is the fingerprint with which the record of the repair has begun, in hex.
 	before string
@@ -116,7 +116,7 @@ type Operation struct {
 	Error   string `json:"error,omitempty"`
 }
 
-// anyRecord decodes plan.json of a backup, in which the command has recorded its change. The form
+// anyRecord decodes plan.json of undo files, in which the command has recorded its change. The form
 // of that file depends on the command, so anyRecord has the fields of several forms.
 type anyRecord struct {
 	commit.Record
@@ -133,22 +133,21 @@ type anyRecord struct {
 	Lines []agent.RegionResult `json:"lines"`
 }
 
-// describeBackup describes the repair t of a data directory, mostly from its journal t.J.
-// mark is the panic_mark_file there, ours or TiKV's; nil if there is none. newer is the id of a
-// later repair that is in place, or "".
+// describeRepair describes the repair t of a data directory, mostly from its journal t.J. mark is
+// the panic_mark_file there, ours or TiKV's; nil if there is none. newer is the id of a later
+// repair that is in place, or "".
 //
 // It reads only the headers of the plan and the result: see addLists.
 //
-// It never fails. If a file of the backup is missing or unreadable, the fields from that file stay
-// empty.
-func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string) *Repair {
+// It never fails. If an undo file is missing or unreadable, the fields from that file stay empty.
+func describeRepair(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string) *Repair {
 	b := &Repair{
 		RepairID:   t.J.PlanID,
 		PlanID:     t.J.PlanID,
 		Command:    t.J.Command,
 		State:      string(t.J.State),
 		Started:    commit.ToSecond(t.J.Started),
-		Path:       t.Backup(),
+		Path:       t.UndoDir(),
 		Discarded:  t.IsOnlyRecord(),
 		Operations: []Operation{},
 		SavedFiles: len(t.J.Saved),
@@ -191,7 +190,7 @@ func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string)
 	}
 	clusterPlan := planOf(t)
 	if t.InPlace() {
-		b.loss = summarizeBackup(t, clusterPlan, b.Result, record.Force)
+		b.loss = summarizeRepair(t, clusterPlan, b.Result, record.Force)
 		j.LossSummary = b.loss
 	}
 	b.describeRows(fs, t, clusterPlan)
@@ -200,7 +199,7 @@ func describeBackup(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string)
 		j.Plan.Forced = slices.Compact(slices.Sorted(slices.Values(slices.Concat(clusterPlan.Forced,
 			record.Force))))
 		j.Idle = !slices.Contains(j.Plan.Changes, b.StoreID)
-		// Idle stores are sure to have a backup only if one command has reached all stores
+		// Idle stores are sure to have undo files only if one command has reached all stores
 		// (Places). A journal without a Sequence does not promise that, either.
 		withIdle := t.J.Sequence > 0 && len(j.Places) > 0
 		b.OtherStores = otherStores(clusterPlan, b.StoreID, withIdle)
@@ -236,7 +235,7 @@ func planOf(t *journal.Tx) *plan.Plan {
 	return nil
 }
 
-// otherStores returns the stores that have a backup of a plan, without this one.
+// otherStores returns the stores that have undo files of a plan, without this one.
 func otherStores(p *plan.Plan, own uint64, withIdle bool) []uint64 {
 	var out []uint64
 	for _, s := range p.Stores {
@@ -257,7 +256,7 @@ const (
 	WithLists Detail = true
 )
 
-// addLists fills b.Operations, and completes b.Result. Like describeBackup, it never fails.
+// addLists fills b.Operations, and completes b.Result. Like describeRepair, it never fails.
 func (b *Repair) addLists(t *journal.Tx) {
 	if b.Result != nil {
 		b.Result = resultOf(t, t.ResultWithLists)
@@ -337,7 +336,7 @@ func Status(fs fsys.FS, dir string, detail Detail) ([]*Repair, error) {
 	out := make([]*Repair, len(txs))
 	newer := ""
 	for i, t := range slices.Backward(txs) {
-		out[i] = describeBackup(fs, t, f, newer)
+		out[i] = describeRepair(fs, t, f, newer)
 		if detail == WithLists {
 			out[i].addLists(t)
 		}

@@ -18,8 +18,8 @@ import (
 // Survey returns the status of dirs, followed by that of the other stores of their repairs. The
 // operator may name only one store, while its repair is unfinished on another one.
 //
-// The backups usually record where the other stores are. If they do not, Survey tries the places in
-// known. reach connects to places, each DIR or HOST:DIR.
+// The undo files usually record where the other stores are. If they do not, Survey tries the places
+// in known. reach connects to places, each DIR or HOST:DIR.
 func Survey(ctx context.Context, dirs []rpc.Client, known []string, detail Detail,
 	reach func(places []string) []rpc.Client) []*DirStatus {
 	statuses := askAll(ctx, dirs, detail)
@@ -34,7 +34,7 @@ func Survey(ctx context.Context, dirs []rpc.Client, known []string, detail Detai
 }
 
 // placesToSurvey returns where the stores that were not given may be, sorted. It adds the known
-// places in three cases, in which the backups do not tell:
+// places in three cases, in which the undo files do not tell:
 //   - Only directories of PD were given.
 //   - The repair was made by apply.
 //   - A store has moved since the repair.
@@ -45,7 +45,7 @@ func placesToSurvey(given []*DirStatus, known []string) []string {
 		if !r.needsOtherStores() {
 			continue
 		}
-		places = append(places, r.placesNotAsked()...) // recorded in the backup, but not given
+		places = append(places, r.placesNotAsked()...) // recorded in the undo files, but not given
 		if !r.isAtRecordedPlaces() {                   // after apply or a move
 			recordsUnusable = true
 		}
@@ -69,9 +69,9 @@ func (r *clusterRepair) needsOtherStores() bool {
 	return countNotGiven > 0 && begun && !tikvHasRunSince
 }
 
-// Journal is a summary of one backup: of its journal file, its plan and its result. A DirStatus has
-// one for each repair. StateOf combines them into the state of the cluster, and the next command to
-// suggest.
+// Journal is a summary of the undo files of one repair: of its journal file, its plan and its
+// result. A DirStatus has one for each repair. StateOf combines them into the state of the cluster,
+// and the next command to suggest.
 type Journal struct {
 	RepairID, Command, Started string
 	State                      journal.State

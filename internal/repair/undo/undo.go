@@ -23,7 +23,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// A repair keeps the old files of a store in a backup. Undo puts them back, and discard deletes
+// A repair keeps the old files of a store in undo files. Undo puts them back, and discard deletes
 // them. This file does both for one directory; UndoAll and DiscardAll coordinate several. A
 // journal.Tx is one repair of a directory, and its field J is the journal.
 
@@ -70,7 +70,7 @@ func Undo(fs fsys.FS, dir string, o Options) (*Repair, error) {
 	return runLocally(UndoAll, fs, dir, o)
 }
 
-// Discard deletes the backup of a finished or undone repair.
+// Discard deletes the undo files of a finished or undone repair.
 func Discard(fs fsys.FS, dir string, o Options) (*Repair, error) {
 	return runLocally(DiscardAll, fs, dir, o)
 }
@@ -111,7 +111,7 @@ type directory struct {
 	// notes say what askUndo has done in the directories of PD. askRelease returns them.
 	notes []string
 	// A repair may also set PD's region-meta aside. restoreMeta undoes that, and discardMeta
-	// deletes its backup. They are fields because they use the questions of this file: a direct
+	// deletes its undo files. They are fields because they use the questions of this file: a direct
 	// call would be an initialization cycle.
 	restoreMeta func(fsys.FS, *journal.Tx, *[]string) error
 	discardMeta func(fsys.FS, *journal.Tx) []string
@@ -121,7 +121,7 @@ type directory struct {
 const writingBegun, writingNotBegun = true, false
 
 // askStatus lists the repairs of a directory. It takes no lock.
-var askStatus = rpc.New("backups/status", (*directory).status).Checked(rpc.NotNil)
+var askStatus = rpc.New("undo/status", (*directory).status).Checked(rpc.NotNil)
 
 func (l *directory) status(_ context.Context, detail Detail) (s *DirStatus, err error) {
 	_, statErr := l.fs.Stat(l.fs.PathJoin(l.dir, "db"))
@@ -139,7 +139,7 @@ func (l *directory) status(_ context.Context, detail Detail) (s *DirStatus, err 
 	return s, err
 }
 
-var askUnlock = rpc.New("backups/close", (*directory).unlock)
+var askUnlock = rpc.New("undo/close", (*directory).unlock)
 
 func (l *directory) unlock(context.Context, rpc.Empty) (rpc.Empty, error) {
 	l.free()
@@ -155,8 +155,8 @@ func (l *directory) free() {
 
 // askChoose locks the directory until askUnlock, and chooses the repair for the questions below. It
 // writes nothing, and fails if the command would be refused.
-var askChoose = rpc.New("backups/choose", (*directory).choose).Checked(
-	func(_ choice, c *Chosen) bool { return c != nil && c.Backup != nil })
+var askChoose = rpc.New("undo/choose", (*directory).choose).Checked(
+	func(_ choice, c *Chosen) bool { return c != nil && c.Repair != nil })
 
 func (l *directory) choose(_ context.Context, r choice) (*Chosen, error) {
 	command := "discard"
@@ -186,9 +186,9 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	if r.Plan.Plan != nil {
 		r.RepairID = r.Plan.PlanID
 	}
-	// For these requests, a directory without a backup of the repair need not be an error.
+	// For these requests, a directory without undo files of the repair need not be an error.
 	if r.Plan.Plan != nil || r.Optional {
-		if c, err := l.withoutBackup(r); c != nil || err != nil {
+		if c, err := l.withoutUndoFiles(r); c != nil || err != nil {
 			return c, err
 		}
 	}
@@ -207,11 +207,11 @@ func (l *directory) lockAndChoose() (*Chosen, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Chosen{Backup: describeBackup(l.fs, t, f, ""),
+	c := &Chosen{Repair: describeRepair(l.fs, t, f, ""),
 		Before: map[uint64]replicastate.Fingerprint{}}
-	l.addDetail(c.Backup)
+	l.addDetail(c.Repair)
 	// Nothing is left to do if the repair is undone, and its fence is gone.
-	c.Backup.Unchanged = t.J.State == journal.Undone && (f == nil || f.PlanID != t.J.PlanID)
+	c.Repair.Unchanged = t.J.State == journal.Undone && (f == nil || f.PlanID != t.J.PlanID)
 	c.IsCopy, _ = t.IsCopy()
 	// The caller needs these facts to find and check the other stores of the repair.
 	if p := planOf(t); p != nil {
@@ -232,13 +232,13 @@ func (l *directory) addDetail(b *Repair) {
 	}
 }
 
-// withoutBackup returns the answer "nothing to do" if the directory has no backup of the repair. It
-// returns nil if there is a backup. For an undo with a plan, it also verifies that the plan has not
-// changed the store.
-func (l *directory) withoutBackup(r choice) (*Chosen, error) {
-	path := journal.BackupDir(l.fs, l.dir, r.RepairID)
+// withoutUndoFiles returns the answer "nothing to do" if the directory has no undo files of the
+// repair. It returns nil if there are some. For an undo with a plan, it also verifies that the plan
+// has not changed the store.
+func (l *directory) withoutUndoFiles(r choice) (*Chosen, error) {
+	path := journal.UndoDir(l.fs, l.dir, r.RepairID)
 	// A repair that has stopped before writing its journal has changed nothing. But a discard by id
-	// also deletes a backup directory without a journal.
+	// also deletes an undo directory without a journal.
 	exists, hasJournal, err := journal.Find(l.fs, l.dir, r.RepairID)
 	if hasJournal || exists && r.Discard && r.Plan.Plan == nil || err != nil {
 		return nil, errs.IO("open", l.dir, err)
@@ -246,12 +246,12 @@ func (l *directory) withoutBackup(r choice) (*Chosen, error) {
 	if r.Plan.Plan != nil && !r.Discard && l.layout != nil {
 		err = l.verifyUntouched(r.Plan.Plan)
 	}
-	return &Chosen{Backup: &Repair{RepairID: r.RepairID, PlanID: r.RepairID, Path: path,
+	return &Chosen{Repair: &Repair{RepairID: r.RepairID, PlanID: r.RepairID, Path: path,
 		Unchanged: true}}, err
 }
 
-// find returns the repair with an id, or the default one if id is empty. A discard also takes a
-// backup whose journal is missing or unreadable.
+// find returns the repair with an id, or the default one if id is empty. A discard also takes undo
+// files whose journal is missing or unreadable.
 func (l *directory) find(id string) (*journal.Tx, error) {
 	if !l.request.Discard {
 		return chooseRepair(l.fs, l.dir, id,
@@ -267,14 +267,14 @@ func (l *directory) find(id string) (*journal.Tx, error) {
 }
 
 // askFence begins the undo. From then on TiKV does not start, and the repair cannot be finished.
-var askFence = rpc.New("backups/fence", (*directory).fence)
+var askFence = rpc.New("undo/fence", (*directory).fence)
 
 func (l *directory) fence(context.Context, rpc.Empty) (rpc.Empty, error) {
 	return rpc.Empty{}, commit.Stopped(l.fs, l.dir, "undo", writingBegun, l.tx.BeginUndo())
 }
 
 // askUndo puts the old files back, and verifies them. The store stays fenced.
-var askUndo = rpc.New("backups/undo", (*directory).undo)
+var askUndo = rpc.New("undo/undo", (*directory).undo)
 
 func (l *directory) undo(context.Context, rpc.Empty) (rpc.Empty, error) {
 	err := l.restoreFiles()
@@ -298,7 +298,7 @@ func (l *directory) restoreFiles() error {
 }
 
 // askRelease ends the undo, unless the store has to stay fenced.
-var askRelease = rpc.New("backups/release", (*directory).release).Checked(rpc.NotNil)
+var askRelease = rpc.New("undo/release", (*directory).release).Checked(rpc.NotNil)
 
 func (l *directory) release(_ context.Context, stayFenced bool) (*Repair, error) {
 	if !stayFenced {
@@ -342,7 +342,7 @@ type storeIdentity struct {
 }
 
 // askFingerprint is agent.Fingerprint for a locked directory.
-var askFingerprint = rpc.New("backups/fingerprint", (*directory).fingerprint)
+var askFingerprint = rpc.New("undo/fingerprint", (*directory).fingerprint)
 
 func (l *directory) fingerprint(context.Context, rpc.Empty) (f storeIdentity, err error) {
 	if l.layout == nil { // PD
@@ -358,8 +358,8 @@ func (l *directory) fingerprint(context.Context, rpc.Empty) (f storeIdentity, er
 	return f, commit.Stopped(l.fs, l.dir, "undo", writingNotBegun, err)
 }
 
-// verifyUntouched returns an error if a store without a backup of the plan is not as it was before
-// the plan: the backup may have been discarded.
+// verifyUntouched returns an error if a store without undo files of the plan is not as it was
+// before the plan: the undo files may have been discarded.
 func (l *directory) verifyUntouched(p *plan.Plan) error {
 	s, err := l.open()
 	if err != nil {
@@ -457,7 +457,7 @@ func chooseRepair(fs fsys.FS, dir, id string, kinds ...func(*journal.Tx) bool) (
 		}
 	}
 	return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "find undo files",
-		Path:   fs.PathJoin(dir, journal.BackupRoot),
+		Path:   fs.PathJoin(dir, journal.UndoRoot),
 		Reason: "this directory has no undo files of a repair",
 		Advice: hint.Say("`status %D`", dir)}
 }

@@ -20,8 +20,8 @@ import (
 //     Rewind take the place of these two, and the kept counters must have their values.
 //   - Each region with an action has the planned descriptor, raft state and apply state.
 //
-// tx is the repair, and tells which SSTs are new; nil if its backup is gone. broken are the regions
-// that need not start, as the repair has recorded them in commit.Record.Broken.
+// tx is the repair, and tells which SSTs are new; nil if its undo files are gone. broken are the
+// regions that need not start, as the repair has recorded them in commit.Record.Broken.
 func Part(ctx context.Context, s *scan.Store, p *plan.Plan, part *plan.StorePlan,
 	tx *journal.Tx, broken []uint64, threads int) ([]Violation, error) {
 	var out []Violation

@@ -62,9 +62,9 @@ func Prove(ctx context.Context, s *scan.Store, o ProofOptions) (_ *Proof, err er
 	if errors.Is(err, errs.ErrIO) {
 		return nil, err
 	}
-	var before commit.Record // stays empty without a backup: then every region must start
+	var before commit.Record // stays empty without undo files: then every region must start
 	if err != nil {
-		tx = nil // the backup is discarded or damaged
+		tx = nil // the undo files are discarded or damaged
 	} else if err := tx.Plan(&before); err != nil {
 		return nil, err
 	}

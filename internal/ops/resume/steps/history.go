@@ -20,7 +20,7 @@ import (
 )
 
 // readRepairs finds the repairs of a store after which TiKV has not run yet, because only these
-// need resume. It reads the backups, the oldest first, and sets:
+// need resume. It reads the undo files, the oldest first, and sets:
 //   - PlanID, RepairDirs and Started from the last repair of the cluster;
 //   - EditID from the last edit of this store alone, such as mend or tombstone;
 //   - Destroyed to the peers that such edits have destroyed;
@@ -58,7 +58,7 @@ func (d *facts) readRepairs(s *scan.Store) error {
 		if newest := max(res.Newest, res.Rewind.Newest); newest > d.Store.MaxTS.Value {
 			d.Store.MaxTS = pdstate.TSFound{Value: newest,
 				Where: fmt.Sprintf("newest commit before %s, in the result of %s", t.J.Command,
-					t.Backup())}
+					t.UndoDir())}
 		}
 		if t.J.State != journal.Done || res.After == (replicastate.Fingerprint{}) {
 			continue

@@ -17,9 +17,9 @@ import (
 
 // LastRepair says which servers the newest repair of a cluster has taken for lost.
 type LastRepair struct {
-	ID   string // empty: the store has no backup of such a repair
+	ID   string // empty: the store has no undo files of such a repair
 	Made string // RFC 3339 in UTC, by the clock of the control host
-	// Earlier are the ids of the store's older backups.
+	// Earlier are the ids of the store's older repairs with undo files.
 	Earlier []string
 	// LostStores has the addresses of the lost stores. LostMembers has the names of the lost
 	// members of PD. Both are empty if the repair has not seen PD.
@@ -44,10 +44,10 @@ type LastRepair struct {
 	ForbidsTiDB bool
 }
 
-// Last returns the newest repair of the cluster in the backups of a store. It returns a repair that
-// is undone only if there is no other. It takes no lock, so TiKV may run.
+// Last returns the newest repair of the cluster in the undo files of a store. It returns a repair
+// that is undone only if there is no other. It takes no lock, so TiKV may run.
 func Last(fs fsys.FS, dir string) (last LastRepair, err error) {
-	edits, err := journal.List(fs, dir) // one for each backup, the oldest first
+	edits, err := journal.List(fs, dir) // one for each repair, the oldest first
 	if err != nil {
 		return LastRepair{}, err
 	}
@@ -89,7 +89,7 @@ func anyForbidsTiDB(edits []*journal.Tx) bool {
 	})
 }
 
-// readClusterRepair reads the plan in the backup of an edit. It returns false if there is no
+// readClusterRepair reads the plan in the undo files of an edit. It returns false if there is no
 // readable plan, or if the plan only mends one store.
 func readClusterRepair(tx *journal.Tx, olderEdits []*journal.Tx) (LastRepair, bool) {
 	header, err := agent.HeaderOf(tx)
@@ -142,7 +142,7 @@ func lastRepairOf(p *plan.Plan) LastRepair {
 //   - Any repair wins over none.
 //   - A repair that is not undone wins over one that is.
 //   - If both name the same repair, r wins if TiKV has not run on its store since.
-//   - If a store has backups of both repairs, their order shows the later one, without a clock.
+//   - If a store has undo files of both repairs, their order shows the later one, without a clock.
 //   - The repair that was made later wins.
 func (r LastRepair) Supersedes(other LastRepair) bool {
 	switch {

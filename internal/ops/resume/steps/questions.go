@@ -21,7 +21,7 @@ import (
 
 // To compute the steps that restart a cluster, the control host needs two things from the stores.
 // readFacts returns the ids, the highest timestamp and the last repairs of a store. readPlan
-// returns the plan in the backup of a repair. Both calls run on the host of the directory.
+// returns the plan in the undo files of a repair. Both calls run on the host of the directory.
 
 // local answers both calls for one directory. It holds no lock between calls.
 type local struct {
@@ -93,7 +93,7 @@ func (l local) collectFacts(_ context.Context, tablets bool) (facts, error) {
 	return d, s.Close()
 }
 
-// writePlan copies the plan from the backup of a repair to out.
+// writePlan copies the plan from the undo files of a repair to out.
 func (l local) writePlan(_ context.Context, planID string, out io.Writer) (rpc.Empty, error) {
 	path := planFile(l.fs, l.dir, planID)
 	f, err := l.fs.Open(path)
@@ -112,7 +112,7 @@ func planFile(fs fsys.FS, dir, planID string) string {
 // limitPlan keeps a host from filling the disk with a plan that never ends. Tests replace it.
 var limitPlan = agent.LimitPlanFile
 
-// Outline reads the plan in the backup of a repair on Stores[i]. It works while TiKV runs. It
+// Outline reads the plan in the undo files of a repair on Stores[i]. It works while TiKV runs. It
 // copies the plan of another host into Temp.
 func (d Dirs) Outline(ctx context.Context, i int, planID string) (*plan.Plan, error) {
 	s := d.Stores[i]

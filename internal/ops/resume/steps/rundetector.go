@@ -11,7 +11,8 @@ import (
 type runDetector struct {
 	// reached is the oldest edit so far whose changes the store has; nil at first.
 	reached *journal.Tx
-	// tikvHasRun is true if TiKV has run since that edit, or if the backups cannot rule that out.
+	// tikvHasRun is true if TiKV has run since that edit, or if the undo files cannot rule that
+	// out.
 	tikvHasRun bool
 }
 

@@ -1,5 +1,5 @@
-// Package steps reads the stopped directories of TiKV and PD, and the backups of their repairs, for
-// package restart. That package computes how the cluster gets back to service.
+// Package steps reads the stopped directories of TiKV and PD, and the undo files of their repairs,
+// for package restart. That package computes how the cluster gets back to service.
 package steps
 
 import (
@@ -130,8 +130,8 @@ func (d Dirs) Read(ctx context.Context) (restart.Input, *plan.Plan, error) {
 		}
 		in.PD = p
 	}
-	in.Backups = backupDirs(last.RepairDirs, in.Stores, dirs)
-	in.RewoundStores = slices.DeleteFunc(slices.Clone(in.Backups), func(dir string) bool {
+	in.UndoDirs = dirsWithUndoFiles(last.RepairDirs, in.Stores, dirs)
+	in.RewoundStores = slices.DeleteFunc(slices.Clone(in.UndoDirs), func(dir string) bool {
 		return slices.ContainsFunc(pds, func(pd rpc.Client) bool { return pd.Dir() == dir })
 	})
 	switch {
@@ -157,8 +157,8 @@ func (d Dirs) names() (dirs []string) {
 	return dirs
 }
 
-// readIntactOutline reads a plan from the first backup in which it is intact. It returns nil for an
-// empty id.
+// readIntactOutline reads a plan from the first undo files in which it is intact. It returns nil
+// for an empty id.
 func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o *plan.Plan,
 	err error) {
 	if id == "" {
@@ -178,10 +178,10 @@ func (d Dirs) readIntactOutline(ctx context.Context, id string, all []facts) (o 
 			"and run it again", id, d.names())}
 }
 
-// backupDirs returns the directories that have the backups of a repair. It prefers the list that
-// the repair has recorded. If a given store is not in that list, the paths may have changed, so it
-// returns the given directories, dirs.
-func backupDirs(recorded []string, stores []restart.KeptStore, dirs []string) []string {
+// dirsWithUndoFiles returns the directories that have the undo files of a repair. It prefers the
+// list that the repair has recorded. If a given store is not in that list, the paths may have
+// changed, so it returns the given directories, dirs.
+func dirsWithUndoFiles(recorded []string, stores []restart.KeptStore, dirs []string) []string {
 	for _, s := range stores {
 		if !slices.Contains(recorded, s.Dir) {
 			return dirs

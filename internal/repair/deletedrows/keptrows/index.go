@@ -74,7 +74,7 @@ type table struct {
 	Size uint64 `json:"size"`
 }
 
-func dirOf(fs fsys.FS, tx *journal.Tx) string { return fs.PathJoin(tx.Backup(), dirName) }
+func dirOf(fs fsys.FS, tx *journal.Tx) string { return fs.PathJoin(tx.UndoDir(), dirName) }
 
 // nameOf returns the name of Tables[i].
 func (x *index) nameOf(i int) string { return fmt.Sprintf("%s-%d.sst", x.Tables[i].CF, i+1) }

@@ -43,7 +43,7 @@ type Opened struct {
 func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIdent,
 	o scan.Options) (*Opened, error) {
 	r := &reader{fs: fs, layout: l, tx: tx, paths: map[uint64]string{},
-		files: map[string][]manifest.NewFile{}, walDir: tx.Backup()}
+		files: map[string][]manifest.NewFile{}, walDir: tx.UndoDir()}
 	if err := r.readIndex(ident); err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIde
 		return nil, err
 	}
 	ident.APIVersion = raftstate.APIVersion(r.APIVersion)
-	s, err := scan.OpenExcerpt(fs, l, scan.Excerpt{Dir: tx.Backup(), Ident: ident, Live: r.Live,
+	s, err := scan.OpenExcerpt(fs, l, scan.Excerpt{Dir: tx.UndoDir(), Ident: ident, Live: r.Live,
 		Titan: blobs, DB: rocks.Options{State: state, WALDir: r.walDir, SkipDamage: r.isBare,
 			TablePath: func(number uint64) string { return r.paths[number] }}}, o)
 	if err != nil {
@@ -152,7 +152,7 @@ func (r *reader) addSavedFiles() error {
 		}
 	}
 	if r.old == nil || r.old.CF(scan.CFWrite) == nil {
-		return errs.Corruptf(r.tx.Backup(), 0, "the old MANIFEST is not among the undo files")
+		return errs.Corruptf(r.tx.UndoDir(), 0, "the old MANIFEST is not among the undo files")
 	}
 	for _, name := range []string{scan.CFWrite, scan.CFDefault} {
 		for level, files := range r.old.CF(name).Levels {
@@ -161,7 +161,7 @@ func (r *reader) addSavedFiles() error {
 	}
 	for _, number := range r.Saved {
 		if r.paths[number] == "" {
-			return errs.Corruptf(r.tx.Backup(), 0, "%s is not among the undo files",
+			return errs.Corruptf(r.tx.UndoDir(), 0, "%s is not among the undo files",
 				manifest.TableName(number))
 		}
 	}
@@ -215,7 +215,7 @@ func (r *reader) openBlobs() (*titan.Store, error) {
 	for _, path := range saved { // they are all in one directory
 		return titan.OpenFiles(r.fs, r.fs.PathDir(path), r.Blobs), nil
 	}
-	return nil, errors.Join(err, errs.Corruptf(r.tx.Backup(), 0, "it has no blob file"))
+	return nil, errors.Join(err, errs.Corruptf(r.tx.UndoDir(), 0, "it has no blob file"))
 }
 
 // firstNumber is above the number of any SST of a store.
@@ -262,6 +262,6 @@ func (r *reader) buildVersion() (*manifest.State, error) {
 	if lock := state.CF(scan.CFLock); lock != nil && !r.isBare {
 		lock.LogNumber = math.MaxInt64
 	}
-	state.Path = r.tx.Backup()
+	state.Path = r.tx.UndoDir()
 	return state, nil
 }

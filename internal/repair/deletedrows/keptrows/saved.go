@@ -23,7 +23,7 @@ type Note struct {
 // ReadNote returns the note of the rewind tx. If that cannot be read, it is empty.
 func ReadNote(fs fsys.FS, tx *journal.Tx) Note {
 	var stored storedNote
-	content, err := fsys.ReadFile(fs, fs.PathJoin(tx.Backup(), noteName), fsys.SmallFile)
+	content, err := fsys.ReadFile(fs, fs.PathJoin(tx.UndoDir(), noteName), fsys.SmallFile)
 	if err != nil || json.Unmarshal(content, &stored) != nil {
 		return Note{}
 	}
@@ -40,5 +40,5 @@ func AddToNote(fs fsys.FS, tx *journal.Tx, more Note) error {
 		}
 	}
 	content, _ := json.Marshal(n) // it has only strings, numbers and booleans
-	return fsys.ReplaceFile(fs, fs.PathJoin(tx.Backup(), noteName), ".tmp", content, tx.Backup())
+	return fsys.ReplaceFile(fs, fs.PathJoin(tx.UndoDir(), noteName), ".tmp", content, tx.UndoDir())
 }

@@ -57,7 +57,7 @@ func Write(ctx context.Context, from Source, r Request) error {
 	if there, err := fsys.Exists(s.FS, s.FS.PathJoin(dir, indexName)); err != nil {
 		return err
 	} else if there { // the earlier run may have been killed before this step
-		return errors.Join(fsys.SyncDir(s.FS, dir), fsys.SyncDir(s.FS, from.Tx.Backup()))
+		return errors.Join(fsys.SyncDir(s.FS, dir), fsys.SyncDir(s.FS, from.Tx.UndoDir()))
 	}
 	defer progress.Begin(s.FS, "keeping the deleted rows").End()
 	db := s.DB
@@ -124,7 +124,7 @@ func (w *writer) write() error {
 	if err := fsys.RenameSync(fs, path+".tmp", path); err != nil {
 		return err
 	}
-	return fsys.SyncDir(fs, w.Tx.Backup())
+	return fsys.SyncDir(fs, w.Tx.UndoDir())
 }
 
 // describeSSTs notes which files the undo files will have, and how new the other SSTs are.

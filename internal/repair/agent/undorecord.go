@@ -14,9 +14,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 )
 
-// plan.json in the backup has the lines of package jsonlines. An interrupted run continues from it.
+// plan.json in the undo files has the lines of package jsonlines. An interrupted run continues from
+// it.
 //
-//	{ … ,"cluster_plan":{…},"preview":{…},    the header: a backupRecord
+//	{ … ,"cluster_plan":{…},"preview":{…},    the header: a undoRecord
 //	"preview_regions":[                       the lines of the preview: one for each action
 //	…
 //	],
@@ -24,8 +25,8 @@ import (
 //	"encrypted_plan":{…}                      see encryptedplan.go
 //	}
 
-// backupRecord is the header of plan.json.
-type backupRecord struct {
+// undoRecord is the header of plan.json.
+type undoRecord struct {
 	commit.Record
 	PlanHash string `json:"plan_hash"`
 	// Cluster is the plan.Plan.Header.
@@ -33,17 +34,17 @@ type backupRecord struct {
 	Preview *Result         `json:"preview"`
 }
 
-// backupFile is the entire plan.json.
-type backupFile struct {
-	backupRecord
+// undoPlanFile is the entire plan.json.
+type undoPlanFile struct {
+	undoRecord
 	Lines     []RegionResult `json:"preview_regions"`
 	Packed    []byte         `json:"packed_plan"`
 	Encrypted *encryptedPlan `json:"encrypted_plan"`
 }
 
-func (f *backupFile) write(out io.Writer) error {
+func (f *undoPlanFile) write(out io.Writer) error {
 	w := jsonlines.NewWriter(LimitPlanFile(out))
-	w.Begin(&f.backupRecord)
+	w.Begin(&f.undoRecord)
 	jsonlines.List(w, "preview_regions", f.Lines)
 	w.Member("packed_plan", f.Packed)
 	if f.Encrypted != nil {
@@ -54,7 +55,7 @@ func (f *backupFile) write(out io.Writer) error {
 }
 
 // preview returns the preview with its lines.
-func (f *backupFile) preview() *Result {
+func (f *undoPlanFile) preview() *Result {
 	p := cmp.Or(f.Preview, new(Result))
 	if f.Lines != nil {
 		p.Lines = f.Lines
@@ -62,8 +63,8 @@ func (f *backupFile) preview() *Result {
 	return p
 }
 
-// encodeBackupRecord implements Part.Record. It completes r, and returns the writer of plan.json.
-func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
+// encodeUndoRecord implements Part.Record. It completes r, and returns the writer of plan.json.
+func (sc *storeChange) encodeUndoRecord(r *commit.Record) (any, error) {
 	if sc.packed.Entire == nil {
 		return nil, errors.New("the store has not got the plan for its undo files")
 	}
@@ -73,15 +74,15 @@ func (sc *storeChange) encodeBackupRecord(r *commit.Record) (any, error) {
 	sc.Result.Command, sc.Result.PlanHash = r.Command, sc.plan.Hash
 	preview := *sc.Result
 	preview.Lines = nil
-	f := &backupFile{Lines: sc.Result.Lines, Packed: sc.packed.Entire,
-		backupRecord: backupRecord{*r, sc.plan.Hash, sc.packed.Header, &preview}}
+	f := &undoPlanFile{Lines: sc.Result.Lines, Packed: sc.packed.Entire,
+		undoRecord: undoRecord{*r, sc.plan.Hash, sc.packed.Header, &preview}}
 	err := sc.protectRows(f)
 	sc.packed = PackedPlan{} // frees it when the file is written
 	return journal.Streamed(f.write), err
 }
 
 // decodeOutline returns the outline of the cluster's plan, perhaps without its rows: see withRows.
-func (f *backupFile) decodeOutline() (*plan.Plan, error) {
+func (f *undoPlanFile) decodeOutline() (*plan.Plan, error) {
 	header, err := plan.DecodePlan(f.Cluster)
 	if err != nil || header.ExcerptOf == "" { // it is the entire plan
 		return header, err
@@ -96,10 +97,10 @@ func (f *backupFile) decodeOutline() (*plan.Plan, error) {
 // errNoPlan means that the undo files have no plan.
 var errNoPlan = errors.New("the repair has no plan")
 
-// HeaderOf returns the plan.Plan.Header in the backup of a repair; the entire plan, if an older
-// release has written the backup. The error for a damaged one is ErrCorrupt.
+// HeaderOf returns the plan.Plan.Header in the undo files of a repair; the entire plan, if an older
+// release has written them. The error for a damaged one is ErrCorrupt.
 func HeaderOf(tx *journal.Tx) (*plan.Plan, error) {
-	var r backupRecord
+	var r undoRecord
 	if err := tx.Plan(&r); err != nil {
 		return nil, err
 	}
@@ -111,7 +112,7 @@ func HeaderOf(tx *journal.Tx) (*plan.Plan, error) {
 }
 
 // outlineIn is HeaderOf for the outline of the plan, in a file that was read from tx.
-func (f *backupFile) outlineIn(tx *journal.Tx) (*plan.Plan, error) {
+func (f *undoPlanFile) outlineIn(tx *journal.Tx) (*plan.Plan, error) {
 	if f.Cluster == nil {
 		return nil, errNoPlan
 	}
@@ -119,11 +120,11 @@ func (f *backupFile) outlineIn(tx *journal.Tx) (*plan.Plan, error) {
 	return p, asCorrupt(tx, err)
 }
 
-// asCorrupt explains why the plan in the backup tx does not decode.
+// asCorrupt explains why the plan in the undo files of tx does not decode.
 func asCorrupt(tx *journal.Tx, err error) error {
 	if err == nil || errors.As(err, new(*plan.NewerError)) {
 		return err
 	}
-	return &errs.Error{Class: errs.ErrCorrupt, Op: "read plan", Path: tx.Backup(), Err: err,
+	return &errs.Error{Class: errs.ErrCorrupt, Op: "read plan", Path: tx.UndoDir(), Err: err,
 		Advice: hint.Say("`status DIR…`")}
 }

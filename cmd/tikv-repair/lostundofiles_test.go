@@ -11,15 +11,15 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/shop"
 )
 
-// A copy of a failing disk can have zeros in the journal of a repair that was done long ago. Such a
-// backup is of no use any more, and keeps no command from its work.
-func TestLostBackup(t *testing.T) {
+// A copy of a failing disk can have zeros in the journal of a repair that was done long ago. Such
+// undo files are of no use any more, and keep no command from its work.
+func TestLostUndoFiles(t *testing.T) {
 	mem := fixtures.CrashMem(t, shop.Fixture)
 	shop.Add(t, mem)
-	const backup = "/data/" + journal.BackupRoot
+	const undoDir = "/data/" + journal.UndoRoot
 	for _, name := range []string{"journal.json", "plan.json"} {
 		disk := clone(mem)
-		err := fsys.WriteFileSync(memfs.New(disk), backup+"/shop/"+name, make([]byte, 512), "")
+		err := fsys.WriteFileSync(memfs.New(disk), undoDir+"/shop/"+name, make([]byte, 512), "")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,8 +39,8 @@ func TestLostBackup(t *testing.T) {
 				t.Errorf("%s: %s: exit status %d\n%s%s", name, line, status, out, said)
 			}
 		}
-		if _, err := disk.Stat(backup + "/shop"); err == nil {
-			t.Errorf("%s: the backup is still there", name)
+		if _, err := disk.Stat(undoDir + "/shop"); err == nil {
+			t.Errorf("%s: the undo directory is still there", name)
 		}
 	}
 }

@@ -19,18 +19,18 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
-// A repair keeps the old files of each directory in a backup. The command undo puts them back, and
-// discard deletes them. Both choose the repair with the same flags.
+// A repair keeps the old files of each directory in undo files. The command undo puts them back,
+// and discard deletes them. Both choose the repair with the same flags.
 
-func (a *app) backupCmd(name, question string,
+func (a *app) undoFilesCmd(name, question string,
 	run func(context.Context, []term.Store, undo.Options) error) *cobra.Command {
-	var flags backupOptions
+	var flags undoOptions
 	cmd := term.Command(name, func(cmd *cobra.Command, args []string) error {
 		// Refuse flags such as --raft-dir if they would apply to several stores of a host.
 		if err := a.OneStore(args); err != nil {
 			return err
 		}
-		options, err := a.resolveBackupFlags(args, flags, question)
+		options, err := a.resolveUndoFlags(args, flags, question)
 		if err != nil {
 			return err
 		}
@@ -64,23 +64,23 @@ func (a *app) runUndo(ctx context.Context, stores []term.Store, options undo.Opt
 		}
 	}
 	dirs := a.AtAll(stores)
-	backups, err := undo.UndoAll(ctx, dirs, options)
+	repairs, err := undo.UndoAll(ctx, dirs, options)
 	if err != nil {
 		return err
 	}
-	results := pairWithDirs(backups, dirs)
+	results := pairWithDirs(repairs, dirs)
 	anyChanged := slices.ContainsFunc(results, func(u render.Undone) bool { return !u.Unchanged })
 	last := recommend.Repair{State: a.StateOnAllHosts(ctx, stores)}
 	if options.Until != "" && anyChanged { // say only how far the undo has come
 		d := new(term.Doc)
 		d.Line("%s", undoneUntil[options.Until])
-		return a.outputBackups(backups, dirs, last.Next(), d)
+		return a.outputRepairs(repairs, dirs, last.Next(), d)
 	}
-	a.releaseGC(ctx, backups, last.StoreDirs)
+	a.releaseGC(ctx, repairs, last.StoreDirs)
 	last.Resuming = !last.Mixed() && a.deployed.HasUnfinishedResume()
 	d, next := render.UndoEnd(results), a.NextAfter(ctx, last)
 	addState(d, last.State, next, openSteps{})
-	return a.outputBackups(backups, dirs, next, d)
+	return a.outputRepairs(repairs, dirs, next, d)
 }
 
 func (a *app) runDiscard(ctx context.Context, stores []term.Store, options undo.Options) error {
@@ -92,16 +92,16 @@ func (a *app) runDiscard(ctx context.Context, stores []term.Store, options undo.
 		return err
 	}
 	dirs := a.AtAll(stores)
-	backups, err := undo.DiscardAll(ctx, dirs, options)
+	repairs, err := undo.DiscardAll(ctx, dirs, options)
 	if err != nil {
 		return err
 	}
-	a.releaseGC(ctx, backups, state.StoreDirs)
+	a.releaseGC(ctx, repairs, state.StoreDirs)
 	var next recommend.NextAction
 	if a.JSON { // the screen does not need the state again
 		next = recommend.AfterRepair(a.StateOnAllHosts(ctx, stores))
 	}
-	return a.outputBackups(backups, dirs, next, render.DiscardEnd(pairWithDirs(backups, dirs)))
+	return a.outputRepairs(repairs, dirs, next, render.DiscardEnd(pairWithDirs(repairs, dirs)))
 }
 
 // releaseGC lets GC continue after the undo or the discard of a rewind, unless another store still
@@ -117,7 +117,7 @@ func (a *app) releaseGC(ctx context.Context, ended []*undo.Repair, stores []stri
 	}
 }
 
-// forbidsDiscard tells whether a mixed repair still needs the backup, to be finished or undone.
+// forbidsDiscard tells whether a mixed repair still needs the undo files, to be finished or undone.
 func forbidsDiscard(state undo.State, repairID string) bool {
 	isOtherRepair := repairID != "" && repairID != state.RepairID // it may be deleted, to make room
 	// If another run has locked a store, discard fails at that lock anyway.
@@ -125,13 +125,13 @@ func forbidsDiscard(state undo.State, repairID string) bool {
 	return state.Mixed() && !lockedByOtherRun && !isOtherRepair
 }
 
-type backupOptions struct {
+type undoOptions struct {
 	planID, plan, until string
 	yes                 bool
 	force               term.List
 }
 
-func (o *backupOptions) add(a *app, cmd *cobra.Command) {
+func (o *undoOptions) add(a *app, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&o.planID, "plan-id", "",
 		"`id` of the repair, as status prints it (default newest)")
@@ -155,9 +155,9 @@ var undoneUntil = map[undo.UndoStep]string{
 		"without --until.",
 }
 
-// resolveBackupFlags turns the flags into options. The operator has to answer
-// question before anything changes.
-func (a *app) resolveBackupFlags(args []string, flags backupOptions,
+// resolveUndoFlags turns the flags into options. The operator has to answer question before
+// anything changes.
+func (a *app) resolveUndoFlags(args []string, flags undoOptions,
 	question string) (undo.Options, error) {
 	o := undo.Options{RepairID: flags.planID, Spell: a.Spell, Until: undo.UndoStep(flags.until),
 		ControlFS: a.FS, Detail: undo.Detail(a.JSON)}
@@ -172,7 +172,7 @@ func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 		}
 		o.Plan = p
 	}
-	// Let the command reach the other directories that a backup names. An entire deployment needs
+	// Let the command reach the other directories that undo files name. An entire deployment needs
 	// none of them: each node is given, or left out on purpose.
 	if a.deployed == nil || !a.deployed.IsEntire() {
 		o.Reach = func(pdDirs []string) []rpc.Client { return a.AtAll(a.TryReach(pdDirs)) }
@@ -187,8 +187,8 @@ func (a *app) resolveBackupFlags(args []string, flags backupOptions,
 	return o, nil
 }
 
-// currentStoreDirs returns the directories of all stores of a repair. Those that the backup has
-// recorded may be out of date, so it prefers those of a deployment.
+// currentStoreDirs returns the directories of all stores of a repair. Those that the undo files
+// have recorded may be out of date, so it prefers those of a deployment.
 func (a *app) currentStoreDirs(args, recorded []string) []string {
 	t := a.deployed
 	argsAreNodes := t != nil && len(t.Named()) == len(args)
@@ -215,7 +215,7 @@ func (a *app) reachOrWarn(places []string) []rpc.Client {
 	}))
 }
 
-// sayChosen describes each repair once, with the backups of all its directories.
+// sayChosen describes each repair once, with the undo files of all its directories.
 func (a *app) sayChosen(chosen []*undo.Repair) {
 	for i, b := range chosen {
 		same := func(other *undo.Repair) bool { return other.RepairID == b.RepairID }
@@ -252,32 +252,32 @@ func (a *app) sayChosen(chosen []*undo.Repair) {
 	}
 }
 
-func pairWithDirs(backups []*undo.Repair, dirs []rpc.Client) (results []render.Undone) {
-	for i, b := range backups {
+func pairWithDirs(repairs []*undo.Repair, dirs []rpc.Client) (results []render.Undone) {
+	for i, b := range repairs {
 		results = append(results, render.Undone{Dir: dirs[i].Dir(), Repair: b})
 	}
 	return results
 }
 
-// outputBackups prints d or, with --json, the backups and the next action.
-func (a *app) outputBackups(backups []*undo.Repair, dirs []rpc.Client, next recommend.NextAction,
+// outputRepairs prints d or, with --json, the undo files and the next action.
+func (a *app) outputRepairs(repairs []*undo.Repair, dirs []rpc.Client, next recommend.NextAction,
 	d *term.Doc) error {
-	for _, b := range backups {
+	for _, b := range repairs {
 		b.SetNext(next.CommandFirst())
 	}
 	if len(dirs) == 1 {
-		return a.OutputDoc(backups[0], d)
+		return a.OutputDoc(repairs[0], d)
 	}
-	return a.OutputDoc(finishedBackups{Stores: backups}, d)
+	return a.OutputDoc(finishedRepairs{Stores: repairs}, d)
 }
 
-// finishedBackups is the JSON form of the result of undo and discard for several stores.
-type finishedBackups struct {
+// finishedRepairs is the JSON form of the result of undo and discard for several stores.
+type finishedRepairs struct {
 	Stores []*undo.Repair `json:"stores"`
 }
 
 // Spell implements term.Advised.
-func (f finishedBackups) Spell(spell hint.Speller) {
+func (f finishedRepairs) Spell(spell hint.Speller) {
 	for _, b := range f.Stores {
 		b.Spell(spell)
 	}
