@@ -153,9 +153,9 @@ func TestOnlyLastingDamageRefusesBeforeTheStop(t *testing.T) {
 	p.want(32, "recover --tiup prod --to-ts "+lateT, "Stop these servers?") // it heals
 }
 
-func TestQuestionNamesTheBrokenFeeds(t *testing.T) {
+func TestQuestionNamesTheBrokenTasks(t *testing.T) {
 	pd := playPD(t)
-	pd.withFeeds()
+	pd.withTasks()
 	p := runningProd{prod: servedBy(t, pd)}
 	p.want(32, "reset --tiup prod --to-ts "+lateT, "breaks", `log backup "nightly"`,
 		"Stop these servers?")

@@ -233,8 +233,8 @@ func describeOutlook(run repair.Running, o repair.Outlook) *term.Doc {
 		}
 	}
 	lines := []render.LabeledLine{{Label: "T", Text: at}, {Label: "deletes", Text: deletes}}
-	if feeds := render.NameLiveFeeds(run.PD.Feeds); feeds != "" && o.T != 0 {
-		lines = append(lines, render.LabeledLine{Label: "breaks", Text: feeds})
+	if tasks := render.NameLiveTasks(run.PD.Tasks); tasks != "" && o.T != 0 {
+		lines = append(lines, render.LabeledLine{Label: "breaks", Text: tasks})
 	}
 	if o.IsIncomplete {
 		lines = append(lines, render.LabeledLine{Label: "checks",

@@ -121,7 +121,7 @@ type ClusterState struct {
 
 	LabelRules     []LabelRule       `json:"label_rules,omitempty"`
 	ResourceGroups []ResourceGroup   `json:"resource_groups,omitempty"`
-	Feeds          []ReplicationTask `json:"feeds,omitempty"`
+	Tasks          []ReplicationTask `json:"feeds,omitempty"`
 	// CDCSafePoints are the ids of TiCDC's service safe points. Each ends with the EtcdClusterID at
 	// the time when TiCDC wrote it. Reports and plans lack both, and the second may be 0: unknown.
 	CDCSafePoints []string `json:"-"`

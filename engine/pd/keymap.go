@@ -94,7 +94,7 @@ var keyRules = []keyRule{
 	{"R/meta_service_groups/**", "metadata service group", nil},
 	{"encryption_keys", "data keys of an encrypted region-meta", nil},
 
-	// feeds.go explains these keys.
+	// tasks.go explains these keys.
 	{"/tidb/br-stream/info/**", "", (*decoder).decodeLogBackup},
 	{"/tidb/br-stream/checkpoint/**", "", (*decoder).decodeGlobalCheckpoint},
 	{"/tidb/br-stream/storage-checkpoint/**", "", (*decoder).decodeLogCheckpoint},
@@ -153,9 +153,9 @@ type decoder struct {
 	members map[uint64]*Member
 	stores  map[uint64]*Store
 	weights map[uint64]storeWeights
-	// These are facts about the feeds, until completeFeeds moves them into k.
-	checkpoints map[feedID]mvcc.TS
-	paused      []feedID
+	// These are facts about the replication tasks, until completeTasks moves them into k.
+	checkpoints map[taskID]mvcc.TS
+	paused      []taskID
 }
 
 // storeWeights are the scheduling weights of a store; nil if PD has not saved one.
@@ -175,7 +175,7 @@ func decode(dir string, st *etcd.State) (*MemberState, error) {
 	k.GC.All, k.GC.Services, k.TSO.All, k.DR.Records, k.DR.History = []Timestamp{},
 		[]ServiceSafePoint{}, []Window{}, []DRRecord{}, []DRRecord{}
 	d := &decoder{k: k, members: map[uint64]*Member{}, stores: map[uint64]*Store{},
-		weights: map[uint64]storeWeights{}, checkpoints: map[feedID]mvcc.TS{}}
+		weights: map[uint64]storeWeights{}, checkpoints: map[taskID]mvcc.TS{}}
 	id, ok := st.Get(clusterIDKey)
 	if ok {
 		n, err := u64be(id.Value)
@@ -196,7 +196,7 @@ func decode(dir string, st *etcd.State) (*MemberState, error) {
 	}
 	d.decodeHistory(st.History)
 	d.finish()
-	d.completeFeeds()
+	d.completeTasks()
 	if id.Version > 1 {
 		k.Recovered = fmt.Sprintf("%s was written %d times", clusterIDKey, id.Version)
 	} else if len(k.OtherTrees) > 0 {

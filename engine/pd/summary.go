@@ -60,7 +60,7 @@ func (c *Comparison) summary(ks []*MemberState) pdstate.ClusterState {
 			DR: d.Settings.DR}
 	}
 	fillConfig(k, &p)
-	p.LabelRules, p.ResourceGroups, p.Feeds = k.keyRangeLabels(), k.ResourceGroups, k.Feeds
+	p.LabelRules, p.ResourceGroups, p.Tasks = k.keyRangeLabels(), k.ResourceGroups, k.Tasks
 	p.CDCSafePoints, p.EtcdClusterID = k.listCDCSafePoints(), k.Etcd.ClusterID
 	// The bounds of ids and timestamps are the highest of all members, including the lost ones.
 	for _, x := range ks {

@@ -70,8 +70,8 @@ type MemberState struct {
 	LabelRules []LabelRule         `json:"region_label_rules"`
 
 	ResourceGroups []pdstate.ResourceGroup `json:"resource_groups,omitempty"`
-	// Feeds are the log backups and the changefeeds.
-	Feeds []pdstate.ReplicationTask `json:"feeds,omitempty"`
+	// Tasks are the log backups and the changefeeds.
+	Tasks []pdstate.ReplicationTask `json:"feeds,omitempty"`
 
 	Keyspaces []Keyspace `json:"keyspaces"`
 	// Schedulers are the persisted configurations by name. Config has the persisted sections of

@@ -67,7 +67,7 @@ func (c *Cluster) StartByHand(what string, changes ...deploy.Change) restart.Ste
 // On Kubernetes, for example, curl has to run in the pod of PD.
 func (c *Cluster) AdaptCurlCommands(res *resume.Result) {
 	for _, step := range res.Left {
-		if len(step.Feeds) == 0 { // FindTools has served these
+		if len(step.Tasks) == 0 { // FindTools has served these
 			c.adaptCurl(step.Commands)
 		}
 	}

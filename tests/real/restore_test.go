@@ -27,7 +27,7 @@ func TestSQLRestoreBesideOriginal(t *testing.T) {
 	site := underTiup(original.cluster)
 	site.growPD()
 	original.createBooks(200)
-	original.startFeeds()
+	original.startTasks()
 	original.loadLightly()
 	original.await("the log backup has files", original.hasLogFiles)
 	snapshots := site.takeSnapshots(8 * time.Second)
@@ -51,7 +51,7 @@ func TestSQLRestoreBesideOriginal(t *testing.T) {
 				restored.exec("ADMIN CHECK TABLE " + table)
 			}
 			check(t, restored.transfer(t.Context(), s.rand))
-			s.feedsStayPaused()
+			s.tasksStayPaused()
 			s.pasteClosingSteps()
 
 			commits = len(original.bank.ledger()) - commits
@@ -69,7 +69,7 @@ func TestSQLRestoreBesideOriginal(t *testing.T) {
 func TestRestoreWithoutRepair(t *testing.T) {
 	needPacketCounter(t)
 	site := underTiup(newBank(t, layout{zones: "a b c", logBackup: true}))
-	site.startFeeds()
+	site.startTasks()
 	site.work(30)
 	site.bank.stop()
 	time.Sleep(3 * time.Second)
@@ -77,7 +77,7 @@ func TestRestoreWithoutRepair(t *testing.T) {
 	t.Run("tiup", func(t *testing.T) {
 		s := site.newCopy(t, snapshots)
 		s.restoreWithTiup()
-		s.feedsStayPaused()
+		s.tasksStayPaused()
 		if screen, _ := s.attempt("resume", "--tiup", "prod"); strings.Contains(screen, "kill") ||
 			!strings.Contains(screen, "nothing is left to resume") {
 			t.Error("resume does not say that it is done")
@@ -96,7 +96,7 @@ func TestRestoreWithoutRepair(t *testing.T) {
 		}
 		s.pause = 15 * time.Second
 		s.obeyResume(`resume --pd-url "$PD_URL" ` + strings.Join(s.dirs(), " "))
-		s.feedsStayPaused()
+		s.tasksStayPaused()
 	})
 }
 
@@ -107,8 +107,8 @@ const (
 	logFolder = "log-backup"
 )
 
-// startFeeds writes the keys of "br log start", and that of a changefeed. No TiCDC runs.
-func (c *cluster) startFeeds() {
+// startTasks writes the keys of "br log start", and that of a changefeed. No TiCDC runs.
+func (c *cluster) startTasks() {
 	check(c.T, os.Mkdir(c.path(logFolder), 0o755))
 	task, err := (&brpb.StreamBackupTaskInfo{Name: "pitr", StartTs: uint64(c.now()), EndTs: 1 << 62,
 		TableFilter: []string{"*.*"}, CompressionType: brpb.CompressionType_ZSTD,
@@ -138,8 +138,8 @@ func (c *cluster) readKey(key string) string {
 	return string(keys.KVs[0].Value)
 }
 
-// feedsStayPaused waits for longer than a log backup needs to flush.
-func (c *cluster) feedsStayPaused() {
+// tasksStayPaused waits for longer than a log backup needs to flush.
+func (c *cluster) tasksStayPaused() {
 	if c.within(25*time.Second, c.hasLogFiles) {
 		c.Error("the copy writes to the log backup of the original")
 	}

@@ -23,8 +23,8 @@ import (
 
 // This file has the steps that the scenarios with TiCDC share.
 
-// feedNamespace is not the default one, so that a command without it fails.
-const feedNamespace, feedName = "eu", "warehouse"
+// changefeedNamespace is not the default one, so that a command without it fails.
+const changefeedNamespace, changefeedName = "eu", "warehouse"
 
 // replicatedBank is a bank in SQL that a TiCDC copies to a MariaDB. The sink has no table "notes",
 // because TiCDC skips a table without a key.
@@ -53,7 +53,7 @@ func newReplicatedBank(t *testing.T, l layout) *replicatedBank {
 	c.startTiCDC()
 	c.pasteLine(fmt.Sprintf("cdc cli changefeed create --server %s --namespace %s -c %s "+
 		"--no-confirm --sink-uri 'mysql://root@%s/?worker-count=2&time-zone='",
-		"http://"+c.cdcAddress, feedNamespace, feedName, c.sink.address), ".+")
+		"http://"+c.cdcAddress, changefeedNamespace, changefeedName, c.sink.address), ".+")
 	c.createBooks(100)
 	c.awaitCheckpoint(c.now())
 	return c
@@ -95,17 +95,17 @@ func (c *replicatedBank) askTiCDC(path string, into any) error {
 	return json.Unmarshal(answer, into)
 }
 
-// feedStatus is what TiCDC says about a changefeed.
-type feedStatus struct {
+// changefeedStatus is what TiCDC says about a changefeed.
+type changefeedStatus struct {
 	State      string
 	Checkpoint uint64 `json:"checkpoint_ts"`
 }
 
-func (c *replicatedBank) readFeed() (s feedStatus) {
+func (c *replicatedBank) readChangefeed() (s changefeedStatus) {
 	c.Helper()
 	var err error
 	if !c.within(patience, func() bool {
-		err = c.askTiCDC("changefeeds/"+feedName+"?namespace="+feedNamespace, &s)
+		err = c.askTiCDC("changefeeds/"+changefeedName+"?namespace="+changefeedNamespace, &s)
 		return err == nil
 	}) {
 		c.Fatal(err)
@@ -118,7 +118,7 @@ func (c *replicatedBank) awaitCheckpoint(ts mvcc.TS) {
 	c.Helper()
 	c.await(fmt.Sprint("the changefeed has reached ", ts), func() bool {
 		time.Sleep(time.Second / 2)
-		return c.readFeed().Checkpoint >= uint64(ts)
+		return c.readChangefeed().Checkpoint >= uint64(ts)
 	})
 }
 

@@ -42,15 +42,15 @@ func TestSQLBackups(t *testing.T) {
 
 	reset := []string{"reset", "--to-ts", good.String(), "--pd", "pd", "--yes", "store0"}
 	asJSON := c.run(0, append(reset, "--dry-run", "--json", "--html", "page.html")...)
-	feeds := c.parse(asJSON).Plan.PD.Feeds
-	if len(feeds) != 1 || feeds[0].Checkpoint < checkpoint || feeds[0].Checkpoint > end {
-		c.Fatalf("the plan has %#v, and BR had the checkpoint %s", feeds, checkpoint)
+	tasks := c.parse(asJSON).Plan.PD.Tasks
+	if len(tasks) != 1 || tasks[0].Checkpoint < checkpoint || tasks[0].Checkpoint > end {
+		c.Fatalf("the plan has %#v, and BR had the checkpoint %s", tasks, checkpoint)
 	}
 	page, err := os.ReadFile(c.path("page.html"))
 	check(t, err)
 	for _, shown := range []string{asJSON, string(page), c.run(0, reset...)} {
 		if !strings.Contains(shown, "nightly-pitr") || strings.Contains(shown, "secret-log") ||
-			!strings.Contains(shown, feeds[0].Checkpoint.String()) {
+			!strings.Contains(shown, tasks[0].Checkpoint.String()) {
 			c.Errorf("want the task and its checkpoint, and not its storage:\n%s", shown)
 		}
 	}
@@ -78,7 +78,7 @@ func TestSQLBackups(t *testing.T) {
 	c.br("log", "start", "--task-name=nightly-pitr", folder("new-log")) // refuses a second task
 	c.br("backup", "db", "--db=crm", folder("new"))
 	c.br("backup", "db", "--db=crm", "--lastbackupts="+wrong.String(), folder("increment"))
-	c.stopLogBackupAsInPod(feeds) // BR restores nothing while a task exists
+	c.stopLogBackupAsInPod(tasks) // BR restores nothing while a task exists
 	restore := func(backups ...string) int64 {
 		c.exec("DROP DATABASE crm")
 		for _, name := range backups {
@@ -129,11 +129,11 @@ func (c *cluster) tellKeysOfBR() {
 }
 
 // stopLogBackupAsInPod pastes the command for Kubernetes, without its "kubectl exec".
-func (c *cluster) stopLogBackupAsInPod(feeds []pdstate.ReplicationTask) {
-	for _, s := range restart.Steps(restart.Input{Live: &pdstate.ClusterState{Feeds: feeds},
+func (c *cluster) stopLogBackupAsInPod(tasks []pdstate.ReplicationTask) {
+	for _, s := range restart.Steps(restart.Input{Live: &pdstate.ClusterState{Tasks: tasks},
 		URL: "http://" + c.pdAddress, Edited: true, MayLose: true,
 		Tools: restart.Tools{CurlInPod: "curl"}}) {
-		if s.Kind == restart.KindAfter && len(s.Feeds) > 0 {
+		if s.Kind == restart.KindAfter && len(s.Tasks) > 0 {
 			c.pasteLine(s.Commands[0], ".+")
 		}
 	}

@@ -25,12 +25,12 @@ func TestSQLSinkNothingPasted(t *testing.T) {
 	c.startTiCDC()
 	c.makeTransfers(20)
 	end := c.now()
-	c.within(20*time.Second, func() bool { return c.readFeed().Checkpoint >= uint64(end) })
+	c.within(20*time.Second, func() bool { return c.readChangefeed().Checkpoint >= uint64(end) })
 	c.sink.wantKeyedRows("the untouched sink", before)
-	if state := c.readFeed().State; state != "stopped" {
+	if state := c.readChangefeed().State; state != "stopped" {
 		t.Errorf("the changefeed is %s", state)
 	}
-	if !strings.Contains(c.readOpenSteps(), feedName) {
+	if !strings.Contains(c.readOpenSteps(), changefeedName) {
 		t.Error("status does not name the paused changefeed")
 	}
 }
@@ -59,9 +59,9 @@ func TestSQLSinkReturnsToT(t *testing.T) {
 		if !isBehind {
 			c.sink.wantKeyedRows("the sink at T", atT)
 		}
-		c.pasteLine(left, resumeFeed)
+		c.pasteLine(left, resumeChangefeed)
 		c.sinkFollows()
-		if strings.Contains(c.readOpenSteps(), feedName) {
+		if strings.Contains(c.readOpenSteps(), changefeedName) {
 			t.Error("status still names the changefeed")
 		}
 		c.follow(left, "discard")
@@ -97,7 +97,7 @@ func TestSQLSinkHasLostTransfers(t *testing.T) {
 	c.stopClients()
 	c.lose(1, 2)
 	checked := c.checkAll()
-	if !strings.Contains(checked, feedName) {
+	if !strings.Contains(checked, changefeedName) {
 		t.Error("check does not name the changefeed that has the lost commits")
 	}
 	c.run(0, append(without(c.ending(checked), "--dry-run"), "--yes")...)
@@ -124,7 +124,7 @@ func TestSQLSinkHasLostTransfers(t *testing.T) {
 	check(t, err)
 	c.env = append(c.env, "COPY_TS="+strings.TrimSpace(string(copyTS)))
 	c.startTiCDC()
-	c.pasteLine(left, resumeFeed)
+	c.pasteLine(left, resumeChangefeed)
 	c.sinkFollows()
 }
 
@@ -159,7 +159,7 @@ func TestSQLSinkAfterMove(t *testing.T) {
 	moved := c.now()
 	c.startTiCDC()
 	c.pasteLine(left, `br log resume .*`)
-	c.pasteLine(left, resumeFeed)
+	c.pasteLine(left, resumeChangefeed)
 	c.sinkFollows()
 	c.expireSafePoints(30 * time.Minute) // BR and TiCDC leave one when a task starts or resumes
 
@@ -183,7 +183,7 @@ func TestSQLSinkAfterMove(t *testing.T) {
 		t.Errorf("GC stops at %s, before the move at %s", limit, moved)
 	}
 	if status := c.readOpenSteps(); strings.Contains(status, "safepoint") ||
-		strings.Contains(status, feedName) || strings.Contains(status, "pitr") {
+		strings.Contains(status, changefeedName) || strings.Contains(status, "pitr") {
 		t.Error("status still names a task or a safe point")
 	}
 	if checkpoint := c.readLogCheckpoint(); checkpoint < moved {
@@ -191,8 +191,8 @@ func TestSQLSinkAfterMove(t *testing.T) {
 	}
 }
 
-// resumeFeed matches the printed line that resumes a changefeed.
-const resumeFeed = `cdc cli changefeed resume .*`
+// resumeChangefeed matches the printed line that resumes a changefeed.
+const resumeChangefeed = `cdc cli changefeed resume .*`
 
 // resetTo crashes the cluster, rewinds it, and starts it without TiCDC. It returns the open steps.
 func (c *replicatedBank) resetTo(to mvcc.TS) string {

@@ -188,8 +188,8 @@ func (p *Page) facts(loss *loss.Summary) (out []fact) {
 		}
 		add("Consistent time", at+"A rewind to it deletes "+recoverypoint.DescribeLoss(c))
 	}
-	for _, line := range render.Feeds(made) {
-		add(render.FeedsTitle, sentence(line))
+	for _, line := range render.ReplicationTasks(made) {
+		add(render.TasksTitle, sentence(line))
 	}
 	if len(made.Questions) > 0 {
 		add("Not final", humanize.Plural(len(made.Questions), "question", "questions")+

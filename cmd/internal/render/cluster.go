@@ -57,7 +57,7 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 			addStoreDetails(s.Verbose(), store)
 		}
 		if !s.showsOnlyRefusal() {
-			s.addFeeds(p, loss)
+			s.addTasks(p, loss)
 		}
 		// The loss comes last, so that it is in sight at the question, and still above the result.
 		section := s.addLoss(p, loss, sum.Loss)

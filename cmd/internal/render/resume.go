@@ -52,7 +52,7 @@ func isManual(s restart.Step) bool {
 // cluster permanently, or has a warning.
 func isAnnounced(s restart.Step) bool {
 	switch s.Kind {
-	case restart.KindIsolate, restart.KindStopFeeds, restart.KindCancelScaleIn,
+	case restart.KindIsolate, restart.KindStopTasks, restart.KindCancelScaleIn,
 		restart.KindTombstone, restart.KindRules, restart.KindReplace:
 		return true
 	case restart.KindAfter, restart.KindRestore:

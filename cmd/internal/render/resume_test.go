@@ -28,7 +28,7 @@ func TestEndOfResumeKeepsLossAndRisks(t *testing.T) {
 			{What: "Restore max-replicas", Commands: []string{"curl PD"},
 				Relaxed: []restart.Relaxation{{Effect: "a region has only 1 replica"}}},
 			{What: "Resume a task", Commands: []string{"tiup cdc"}, Warnings: []string{"reload it"},
-				Feeds: make([]pdstate.ReplicationTask, 1)},
+				Tasks: make([]pdstate.ReplicationTask, 1)},
 			{What: "Take a backup", Warnings: []string{"an incremental one is wrong"}}}}
 	show := func() string {
 		return ResumeEnd(r, hint.Say("`status %D`", "/data")).Text(

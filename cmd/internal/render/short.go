@@ -128,9 +128,9 @@ func ShortLoss(s *loss.Summary) (lines []LabeledLine) {
 		add(Deleted, describeRewind(r))
 	}
 	add(Period, describePeriod(s.Missing))
-	add(Copies, describeFeeds(s.Feeds))
-	for _, f := range s.Feeds {
-		addVerbose(Copies, nameFeed(f)+": checkpoint "+describeLead(s, f))
+	add(Copies, describeTasks(s.Tasks))
+	for _, f := range s.Tasks {
+		addVerbose(Copies, nameTask(f)+": checkpoint "+describeLead(s, f))
 	}
 	add(Accepted, describeAccepted(s))
 	return lines
@@ -285,11 +285,11 @@ func describePeriod(p *loss.Period) string {
 // isMoment tells whether all commits in (since, until] have the same time on a screen.
 func isMoment(since, until mvcc.TS) bool { return (since + 1).Physical() == until.Physical() }
 
-// describeFeeds names all feeds that may have lost commits; "" if there are none.
-func describeFeeds(feeds []loss.ReplicationTask) string {
+// describeTasks names all replication tasks that may have lost commits; "" if there are none.
+func describeTasks(tasks []loss.ReplicationTask) string {
 	var names []string
-	for _, g := range groupBy(feeds, func(f loss.ReplicationTask) string { return f.Program }) {
-		names = append(names, nameFeed(g[0]))
+	for _, g := range groupBy(tasks, func(f loss.ReplicationTask) string { return f.Program }) {
+		names = append(names, nameTask(g[0]))
 		for _, f := range g[1:] {
 			names = append(names, strconv.Quote(f.Name))
 		}
@@ -303,11 +303,11 @@ func describeFeeds(feeds []loss.ReplicationTask) string {
 	return "lost commits may be in " + strings.Join(names, ", ") + ". Keep their data"
 }
 
-func nameFeed(f loss.ReplicationTask) string {
-	return pdstate.ReplicationTask{Program: pdstate.FeedProgram(f.Program), Name: f.Name}.String()
+func nameTask(f loss.ReplicationTask) string {
+	return pdstate.ReplicationTask{Program: pdstate.TaskProgram(f.Program), Name: f.Name}.String()
 }
 
-// describeLead says how far the checkpoint of a feed reaches into the loss.
+// describeLead says how far the checkpoint of a replication task reaches into the loss.
 func describeLead(s *loss.Summary, f loss.ReplicationTask) string {
 	if begin := s.Begin(); begin != 0 && f.Checkpoint > begin {
 		return humanize.Between(begin, f.Checkpoint) + " after the loss begins"

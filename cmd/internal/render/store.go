@@ -54,7 +54,7 @@ func (r CommandInfo) Apply(p *plan.Plan, res *agent.Result) *term.Doc {
 		}
 		s.addTransactions(p)
 		if p.PD != nil {
-			s.addFeeds(p, loss)
+			s.addTasks(p, loss)
 		}
 		s.addDamage(problems.damage)
 		var changes, checks term.Doc

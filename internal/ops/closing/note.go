@@ -115,7 +115,7 @@ func (ns Notes) Find(s Subject) []Note {
 // deployment.
 func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 	n.Steps = slices.DeleteFunc(slices.Clone(n.Steps), needsNoNote)
-	hasFeeds := slices.ContainsFunc(n.Steps, func(s restart.Step) bool { return len(s.Feeds) > 0 })
+	hasTasks := slices.ContainsFunc(n.Steps, func(s restart.Step) bool { return len(s.Tasks) > 0 })
 	n.Counts = countRoles(nodes)
 	n.File = ns.newPath(n)
 	for _, old := range ns.list() {
@@ -125,9 +125,9 @@ func (ns Notes) Save(n Note, nodes deploy.Nodes) error {
 		}
 		n.File = old.File
 		for _, s := range ns.dropDiscarded(old) {
-			isOutdated := len(s.Feeds) > 0 && hasFeeds
+			isOutdated := len(s.Tasks) > 0 && hasTasks
 			if !isOutdated && !slices.ContainsFunc(n.Steps, func(newer restart.Step) bool {
-				return len(s.Feeds) == 0 && slices.Equal(newer.Commands, s.Commands) &&
+				return len(s.Tasks) == 0 && slices.Equal(newer.Commands, s.Commands) &&
 					(!IsUnseen(s) || newer.What == s.What)
 			}) {
 				n.Steps = append(n.Steps, s)

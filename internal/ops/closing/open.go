@@ -20,7 +20,7 @@ import (
 
 // IsUnseen tells whether no look can show the end of a step from FindOpen.
 func IsUnseen(s restart.Step) bool {
-	isSeen := len(s.Nodes)+len(s.Relaxed)+len(s.Feeds) > 0 || s.Reread != nil ||
+	isSeen := len(s.Nodes)+len(s.Relaxed)+len(s.Tasks) > 0 || s.Reread != nil ||
 		s.SafePoint != "" || s.Kind == restart.KindComplete
 	return !isSeen
 }
@@ -122,8 +122,8 @@ func (n Note) listOpen(pd *pdstate.ClusterState, d Deployment,
 			continue
 		case s.Kind == restart.KindRestore:
 			s = s.OpenIn(pd)
-		case len(s.Feeds) > 0 || s.SafePoint != "":
-			if left, isOpen := s.WithPausedFeeds(pd); isOpen {
+		case len(s.Tasks) > 0 || s.SafePoint != "":
+			if left, isOpen := s.WithPausedTasks(pd); isOpen {
 				open = append(open, left)
 			}
 			continue

@@ -26,21 +26,21 @@ func (c *Client) Isolate(ctx context.Context, clusterID uint64) error {
 	return c.changeKeys(ctx, changes)
 }
 
-// PauseFeeds makes the changes of pd.PauseFeeds in a running PD.
-func (c *Client) PauseFeeds(ctx context.Context, feeds []pdstate.ReplicationTask) error {
-	keys, err := c.readKeys(ctx, listFeedRanges()...)
+// PauseTasks makes the changes of pd.PauseTasks in a running PD.
+func (c *Client) PauseTasks(ctx context.Context, tasks []pdstate.ReplicationTask) error {
+	keys, err := c.readKeys(ctx, listTaskRanges()...)
 	if err != nil {
 		return err
 	}
-	changes, err := pd.PauseFeeds(keys, feeds)
+	changes, err := pd.PauseTasks(keys, tasks)
 	if err != nil {
 		return err
 	}
 	return c.changeKeys(ctx, changes)
 }
 
-func listFeedRanges() (ranges []keyRange) {
-	for _, program := range []pdstate.FeedProgram{pdstate.BR, pdstate.TiCDC, pdstate.TiKVCDC,
+func listTaskRanges() (ranges []keyRange) {
+	for _, program := range []pdstate.TaskProgram{pdstate.BR, pdstate.TiCDC, pdstate.TiKVCDC,
 		pdstate.Drainer} {
 		start, end := program.KeyRange()
 		ranges = append(ranges, keyRange{start, end})

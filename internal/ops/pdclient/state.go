@@ -131,8 +131,8 @@ func stateOf(e *pd.Evidence, err error) (*pdstate.ClusterState, error) {
 	return &e.ClusterState, nil
 }
 
-// Settings is State with only the configuration, the markers, the resource groups and the feeds.
-// It takes the same time for any number of placement rules.
+// Settings is State with only the configuration, the markers, the resource groups and the
+// replication tasks. It takes the same time for any number of placement rules.
 func (c *Client) Settings(ctx context.Context) (*pdstate.ClusterState, error) {
 	return stateOf(c.readState(ctx, []keyRange{below("/cluster/markers")}))
 }
@@ -150,7 +150,7 @@ func (c *Client) readState(ctx context.Context, ranges []keyRange) (*pd.Evidence
 	}
 	ranges = append(ranges, keyRange{start: root + "/raft"}, keyRange{start: "/pd/cluster_id"},
 		below("resource_group/settings"), below("/tidb/store/gcworker"))
-	keys, err := c.readKeys(ctx, append(ranges, listFeedRanges()...)...)
+	keys, err := c.readKeys(ctx, append(ranges, listTaskRanges()...)...)
 	if err != nil {
 		return nil, err
 	}

@@ -23,8 +23,8 @@ type Loss struct {
 func (c *recommender) findLoss(next NextAction) Loss {
 	past := c.LastRepair.LossSummary
 	announce := func(planned *loss.Summary) Loss {
-		// A plan lacks the feeds if PD runs, or if the repair is of one store.
-		planned = summarize.AddFeeds(planned, c.pdSummary)
+		// A plan lacks the replication tasks if PD runs, or if the repair is of one store.
+		planned = summarize.AddTasks(planned, c.pdSummary)
 		return Loss{Summary: loss.Merge(planned, past.Permanent())}
 	}
 	switch {

@@ -131,9 +131,9 @@ func (c *recommender) nextOnlineRecovery() NextAction {
 	reason := r.Reason.Explain(r.survey.Verdict().Outage)
 	fallbacks := choice.Describe(r.choices(), c.commandOf)
 	fallbacks[len(fallbacks)-1].Advised = false
-	stopFeeds, renewCopies := c.listOnlineFeedSteps()
+	stopTasks, renewCopies := c.listOnlineTaskSteps()
 	return NextAction{Kind: RecoverOnline, covers: isCuredByRecover, Choices: fallbacks,
-		Steps: slices.Concat(stopFeeds, c.listOnlineRequests(), c.listChecksAfterOnline(),
+		Steps: slices.Concat(stopTasks, c.listOnlineRequests(), c.listChecksAfterOnline(),
 			renewCopies),
 		Conditions: c.adviseBringingServersBack(), DeclaresLost: true,
 		Reason: hint.Words(ifLost + "keep all surviving commits with PD's online recovery, which " +
@@ -172,16 +172,17 @@ func (c *recommender) listOnlineRequests() []restart.Step {
 			"If that fails, or after another error, skip the next steps and run the fallback"}}}
 }
 
-// listOnlineFeedSteps returns the steps for backups and sinks, which may have commits that the
-// recovery loses. The feeds stop before it, because they continue as soon as the regions serve.
-func (c *recommender) listOnlineFeedSteps() (before, after []restart.Step) {
+// listOnlineTaskSteps returns the steps for backups and sinks, which may have commits that the
+// recovery loses. The replication tasks stop before it, because they continue as soon as the
+// regions serve.
+func (c *recommender) listOnlineTaskSteps() (before, after []restart.Step) {
 	in := restart.Input{Live: c.Nodes.Live.PD, Location: c.Location,
 		Loss: c.recovery.summarizeLoss()}
 	if t := c.Nodes.Cluster; t != nil {
 		in.URL, in.Tools = t.FirstMember().Advertised, t.FindTools()
 	}
 	for _, step := range restart.AfterOnlineRecovery(in) {
-		if step.Kind == restart.KindStopFeeds {
+		if step.Kind == restart.KindStopTasks {
 			before = append(before, step)
 		} else {
 			after = append(after, step)

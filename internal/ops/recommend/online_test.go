@@ -56,7 +56,7 @@ func TestCheckpointInRunningPDExtendsTheLoss(t *testing.T) {
 		if mayMissCommits {
 			w.outage.WorkedUntil, want = w.outage.Newest, checkpoint
 		}
-		w.Nodes.Live.PD.Feeds = []pdstate.ReplicationTask{{Program: pdstate.TiCDC,
+		w.Nodes.Live.PD.Tasks = []pdstate.ReplicationTask{{Program: pdstate.TiCDC,
 			Checkpoint: checkpoint}}
 		choices := w.decide(t).Next.Choices
 		if got := choices[len(choices)-1].StaysWrong.Outage.WorkedUntil; got != want {
@@ -104,7 +104,7 @@ func TestObstaclesToOnlineRecovery(t *testing.T) {
 
 func TestOnlineRecoveryRenewsBackupsAndSinks(t *testing.T) {
 	w := newServingWorld()
-	w.Nodes.Live.PD.Feeds = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "nightly"},
+	w.Nodes.Live.PD.Tasks = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "nightly"},
 		{Program: pdstate.TiCDC, Name: "to-kafka"}}
 	steps := w.decide(t).Next.Steps
 	request := slices.IndexFunc(steps, func(s restart.Step) bool {
@@ -112,7 +112,7 @@ func TestOnlineRecoveryRenewsBackupsAndSinks(t *testing.T) {
 	})
 	var stopped []pdstate.ReplicationTask
 	for _, s := range steps[:request] {
-		stopped = append(stopped, s.Feeds...)
+		stopped = append(stopped, s.Tasks...)
 	}
 	if len(stopped) != 2 {
 		t.Errorf("both feeds must stop before the request: %+v", steps[:request])
@@ -124,15 +124,15 @@ func TestOnlineRecoveryRenewsBackupsAndSinks(t *testing.T) {
 	}
 }
 
-// The planner does not read a running PD, so check adds its feeds to the loss summary.
-func TestLossNamesTheFeedsOfARunningPD(t *testing.T) {
+// The planner does not read a running PD, so check adds its replication tasks to the loss summary.
+func TestLossNamesTheTasksOfARunningPD(t *testing.T) {
 	w := newServingWorld()
 	w.outage.WorkedUntil = w.outage.Newest
-	w.Nodes.Live.PD.Feeds = []pdstate.ReplicationTask{
+	w.Nodes.Live.PD.Tasks = []pdstate.ReplicationTask{
 		{Program: pdstate.TiCDC, Name: "ahead", Start: 1, Checkpoint: w.outage.Newest},
 		{Program: pdstate.TiCDC, Name: "new", Start: w.outage.Newest, Checkpoint: w.outage.Newest}}
 	loss := w.decide(t).Loss.Summary
-	if loss == nil || len(loss.Feeds) != 1 || loss.Feeds[0].Name != "ahead" {
+	if loss == nil || len(loss.Tasks) != 1 || loss.Tasks[0].Name != "ahead" {
 		t.Errorf("the loss summary is %+v", loss)
 	}
 }

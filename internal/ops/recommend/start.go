@@ -59,7 +59,7 @@ func (c *recommender) chooseStart() NextAction {
 		return forSetup
 	case !c.joined: // one store alone
 		return c.thenEndHold(NextAction{Kind: Start}.
-			given(c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(), c.adviseOnFeeds()))
+			given(c.adviseMovedStores(), c.adviseSoundStore(), c.adviseFor(), c.adviseOnTasks()))
 	case c.lacksMajorityOfPDDirs():
 		return c.nextForPDMajority().
 			given(c.describeOtherPDs(), c.describeMissing(), c.adviseLateStart())
@@ -70,7 +70,7 @@ func (c *recommender) chooseStart() NextAction {
 	}
 	next.Steps = append(next.Steps, c.stepsForLostPods()...)
 	return c.thenEndHold(next.given(c.describeOtherPDs(), c.adviseUncheckedPD(),
-		c.adviseMovedStores(), c.adviseFor(), c.adviseLateStart(), c.adviseOnFeeds()))
+		c.adviseMovedStores(), c.adviseFor(), c.adviseLateStart(), c.adviseOnTasks()))
 }
 
 // describeSoundStores says that check has found nothing to repair, and claims no more than it has
@@ -117,14 +117,15 @@ func (c *recommender) nextPlainStart() NextAction {
 	return start(": start the cluster")
 }
 
-// adviseOnFeeds names the feeds that would continue at a start; nil if there are none. A backup
-// that was restored in its old place looks like an intact cluster, but the sinks are ahead of it.
-func (c *recommender) adviseOnFeeds() hint.Message {
+// adviseOnTasks names the replication tasks that would continue at a start; nil if there are none.
+// A backup that was restored in its old place looks like an intact cluster, but the sinks are ahead
+// of it.
+func (c *recommender) adviseOnTasks() hint.Message {
 	if c.pdSummary == nil {
 		return nil
 	}
 	var names []string
-	for _, f := range c.pdSummary.Feeds {
+	for _, f := range c.pdSummary.Tasks {
 		if f.State == "" {
 			names = append(names, f.String())
 		}

@@ -133,7 +133,7 @@ var events = map[string]func(*world){
 		}
 	},
 	"feeds": func(w *world) {
-		w.pds[0].Feeds = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "nightly"},
+		w.pds[0].Tasks = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "nightly"},
 			{Program: pdstate.TiCDC, Name: "idle", State: "stopped"},
 			{Program: pdstate.TiCDC, Name: "orders"}}
 	},

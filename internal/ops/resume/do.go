@@ -40,7 +40,7 @@ func (r *run) doSteps(ctx context.Context) error {
 		s := r.saved.Steps[r.saved.Done]
 		switch {
 		case s.Automatic(), s.SavesRows, s.Kind == restart.KindIsolate,
-			s.Kind == restart.KindStopFeeds:
+			s.Kind == restart.KindStopTasks:
 			r.Say("doing: %s", s.What)
 		case s.Kind == "", s.Kind == restart.KindJob: // a step for the operator
 			r.Say("manual step: %s: %s", s.What,
@@ -90,8 +90,8 @@ func (r *run) beginStep(ctx context.Context, s restart.Step) error {
 		return nil
 	case restart.KindIsolate:
 		return r.pd.Isolate(ctx, r.saved.ClusterID)
-	case restart.KindStopFeeds:
-		return r.pauseFeeds(ctx, s)
+	case restart.KindStopTasks:
+		return r.pauseTasks(ctx, s)
 	case restart.KindSaveRows:
 		return r.saveRows(ctx, &r.saved.Steps[r.saved.Done])
 	case restart.KindRestore:

@@ -99,7 +99,7 @@ func (r *run) isBeforeStartOfTiKV() bool {
 // result only for a dry run.
 func (r *run) previewAndConfirm(ctx context.Context, input restart.Input) (*Result, error) {
 	if input.PD != nil && input.Location.HasMoved() {
-		r.feedsBeforeStart, r.isolatesStoppedPD = input.PD.Feeds, true
+		r.tasksBeforeStart, r.isolatesStoppedPD = input.PD.Tasks, true
 	}
 	if err := r.clearStart(ctx); err != nil {
 		return nil, err

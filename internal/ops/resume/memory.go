@@ -49,8 +49,8 @@ type savedState struct {
 	// Loss is the summary from which the steps were made.
 	Loss *loss.Summary `json:"loss_summary,omitempty"`
 
-	// PausesFeeds is true in all new files. Only upgrade.go reads it.
-	PausesFeeds bool `json:"pauses_feeds,omitempty"`
+	// PausesTasks is true in all new files. Only upgrade.go reads it.
+	PausesTasks bool `json:"pauses_feeds,omitempty"`
 
 	// Earlier comes from unfinished runs for other plans, the last run first. It has their done
 	// steps that people must revert later.

@@ -149,10 +149,10 @@ type run struct {
 	onlyPD *plan.Plan
 	// awaitsIsolatedPD is set when isolateGivenPD has asked the operator to start PD.
 	awaitsIsolatedPD bool
-	// isolatesStoppedPD is set if this run isolates PD before its start. feedsBeforeStart are then
+	// isolatesStoppedPD is set if this run isolates PD before its start. tasksBeforeStart are then
 	// those of the stopped PD.
 	isolatesStoppedPD bool
-	feedsBeforeStart  []pdstate.ReplicationTask
+	tasksBeforeStart  []pdstate.ReplicationTask
 	// unmetWaits has a step for people for each wait that ended without success. These steps go
 	// into Result.Left.
 	unmetWaits []restart.Step
@@ -377,7 +377,7 @@ func (r *run) computeSteps(ctx context.Context, in restart.Input, p *plan.Plan,
 		return err
 	}
 	r.saved = &savedState{Format: stateFormat, PlanID: p.PlanID, ClusterID: p.ClusterID,
-		Deployment: r.Deployment, Flags: r.flagsForPD(), Dirs: r.owner().dirs, PausesFeeds: true,
+		Deployment: r.Deployment, Flags: r.flagsForPD(), Dirs: r.owner().dirs, PausesTasks: true,
 		Limits: live.Limits, AddPeer: live.AddPeer, DefaultAddPeer: live.DefaultAddPeer,
 		MaxReplicas: live.MaxReplicas, Regions: in.Regions, Steps: list, Earlier: toRevert,
 		Loss: r.summarizeLoss(in), ReplacedLimits: replacedLimits}

@@ -43,9 +43,9 @@ func (m *savedState) upgrade() {
 			s.Rewind = &restart.Rewind{RepairID: m.PlanID, T: m.Loss.Deleted.T,
 				File: plan.DefaultRowsFile(m.Loss.Deleted.T)}
 		}
-		// A finished run has paused no feeds, and has left that to people.
-		if m.Finished != "" && !m.PausesFeeds &&
-			(len(s.Feeds) > 0 || isForPeople(*s) && isOlderFeedStep(*s)) {
+		// A finished run has paused no replication tasks, and has left that to people.
+		if m.Finished != "" && !m.PausesTasks &&
+			(len(s.Tasks) > 0 || isForPeople(*s) && isOlderTaskStep(*s)) {
 			*s = protectCopies(*s)
 		}
 	}
@@ -98,7 +98,7 @@ func (r *run) upgradeSteps(live *pdstate.ClusterState) {
 		}
 		m.insertStartOfTiDB()
 	}
-	r.upgradeFeeds(live)
+	r.upgradeTasks(live)
 }
 
 // dropStepsOfTiDB removes the steps that start TiDB, or that need it.
@@ -111,63 +111,63 @@ func (m *savedState) dropStepsOfTiDB() {
 	m.Steps, m.Done = slices.DeleteFunc(m.Steps, needsTiDB), len(done)
 }
 
-// olderFeedSteps begin the titles of the steps for backups and sinks that older releases have left
+// olderTaskSteps begin the titles of the steps for backups and sinks that older releases have left
 // to people.
-var olderFeedSteps = []string{"Start the log backup ", "Take a new full backup", olderReload,
+var olderTaskSteps = []string{"Start the log backup ", "Take a new full backup", olderReload,
 	"If this cluster is a copy: "}
 
 const olderReload = "Reload the sinks from a new full copy"
 
-func isOlderFeedStep(s restart.Step) bool {
-	return s.Kind == restart.KindStopFeeds || slices.ContainsFunc(olderFeedSteps,
+func isOlderTaskStep(s restart.Step) bool {
+	return s.Kind == restart.KindStopTasks || slices.ContainsFunc(olderTaskSteps,
 		func(title string) bool { return strings.HasPrefix(s.What, title) })
 }
 
-// upgradeFeeds gives an unfinished run today's steps for the feeds. If TiKV has started already,
-// the pause comes next.
-func (r *run) upgradeFeeds(live *pdstate.ClusterState) {
+// upgradeTasks gives an unfinished run today's steps for the replication tasks. If TiKV has started
+// already, the pause comes next.
+func (r *run) upgradeTasks(live *pdstate.ClusterState) {
 	m := r.saved
-	if m.PausesFeeds || m.Finished != "" {
+	if m.PausesTasks || m.Finished != "" {
 		return
 	}
-	m.PausesFeeds = true
+	m.PausesTasks = true
 	var named []pdstate.ReplicationTask
 	mayLose := m.Loss.LosesCommits()
 	for _, s := range m.Steps {
-		named = append(named, s.Feeds...)
-		mayLose = mayLose || s.Kind == restart.KindStopFeeds
+		named = append(named, s.Tasks...)
+		mayLose = mayLose || s.Kind == restart.KindStopTasks
 	}
 	isMoved := m.OldStores != nil
 	if !mayLose && !isMoved {
 		return
 	}
 	pd := *live
-	if named != nil && !r.isBeforeStartOfTiKV() { // any other feed replaces an old one
-		pd.Feeds = listRemaining(named, live)
+	if named != nil && !r.isBeforeStartOfTiKV() { // any other replication task replaces an old one
+		pd.Tasks = listRemaining(named, live)
 	}
 	// Edited selects the short list of steps, which need no plan.
 	in := restart.Input{Edited: true, MayLose: mayLose, Live: &pd, URL: r.pd.URL(),
-		PD: &pdstate.ClusterState{Feeds: named}, Tools: r.findTools()}
+		PD: &pdstate.ClusterState{Tasks: named}, Tools: r.findTools()}
 	if isMoved {
 		in.Location.Kind = relocation.Moved
 	}
 	var pause, later []restart.Step
 	for _, s := range restart.Steps(in) {
-		if s.Kind == restart.KindStopFeeds {
+		if s.Kind == restart.KindStopTasks {
 			s.Warnings = nil
 			pause = append(pause, s)
 		} else if s.Kind == restart.KindAfter && !s.Discards && !m.Loss.ForbidsTiDB() {
 			later = append(later, s)
 		}
 	}
-	done := slices.DeleteFunc(slices.Clone(m.Steps[:m.Done]), isOlderFeedStep)
-	rest := slices.DeleteFunc(slices.Clone(m.Steps[m.Done:]), isOlderFeedStep)
+	done := slices.DeleteFunc(slices.Clone(m.Steps[:m.Done]), isOlderTaskStep)
+	rest := slices.DeleteFunc(slices.Clone(m.Steps[m.Done:]), isOlderTaskStep)
 	rest = slices.Insert(rest, max(indexOfStart(rest), 0), pause...)
 	m.Steps, m.Done = slices.Concat(done, rest, later), len(done)
 }
 
-// protectCopies corrects a step for feeds that a finished run has left to people. It could delete
-// the keys of feeds without saving them, or overwrite the sinks.
+// protectCopies corrects a step for replication tasks that a finished run has left to people. It
+// could delete the keys of tasks without saving them, or overwrite the sinks.
 func protectCopies(s restart.Step) restart.Step {
 	s.LeftOver = true
 	if strings.HasPrefix(s.What, olderReload) {

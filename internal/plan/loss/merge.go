@@ -24,7 +24,7 @@ func Merge(a, b *Summary) *Summary {
 		Tables:         Join(slices.Concat(a.Tables, added)),
 		Deleted:        mergeRewinds(a.Deleted, b.Deleted),
 		Missing:        mergePeriods(a.Missing, b.Missing),
-		Feeds:          joinFeeds(slices.Concat(a.Feeds, b.Feeds)),
+		Tasks:          joinTasks(slices.Concat(a.Tasks, b.Tasks)),
 		Accepted:       union(a.Accepted, b.Accepted),
 		PartialTxns:    max(a.PartialTxns, b.PartialTxns),
 		MayBePartial:   a.MayBePartial || b.MayBePartial,

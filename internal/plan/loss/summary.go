@@ -24,8 +24,8 @@ type Summary struct {
 	Deleted *Rewind `json:"deleted_commits,omitempty"`
 	// Missing is the period in which commits may be missing; nil if none is known.
 	Missing *Period `json:"missing_commits,omitempty"`
-	// Feeds may have copied commits that the cluster loses. The newest checkpoint comes first.
-	Feeds []ReplicationTask `json:"feeds,omitempty"`
+	// Tasks may have copied commits that the cluster loses. The newest checkpoint comes first.
+	Tasks []ReplicationTask `json:"feeds,omitempty"`
 	// Accepted are the sorted names of the problems that have occurred, and that --force accepts.
 	Accepted []string `json:"accepted_problems,omitempty"`
 

@@ -220,9 +220,9 @@ func TestCopiesAreRewoundToWhereTheyDiverge(t *testing.T) {
 
 func TestWorkedUntil(t *testing.T) {
 	end, later := beforeOutage(0), beforeOutage(-41*time.Second)
-	withPD := func(in *report.Input, feed pdstate.ReplicationTask, tombstones ...uint64) {
+	withPD := func(in *report.Input, task pdstate.ReplicationTask, tombstones ...uint64) {
 		pd := &report.PDReport{ClusterID: 1, TSO: beforeOutage(-time.Hour), MinResolvedTS: end - 1,
-			Left: &pdstate.ClusterState{Feeds: []pdstate.ReplicationTask{feed}}}
+			Left: &pdstate.ClusterState{Tasks: []pdstate.ReplicationTask{task}}}
 		for _, id := range tombstones {
 			pd.Stores = append(pd.Stores, pdstate.Store{ID: id, State: pdstate.StoreTombstone})
 		}

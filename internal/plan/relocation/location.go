@@ -67,7 +67,7 @@ type Member struct {
 
 	Stores   []pdstate.Store
 	PeerURLs []string
-	Feeds    []pdstate.ReplicationTask
+	Tasks    []pdstate.ReplicationTask
 }
 
 // Status is the location of a cluster, with its evidence. The zero value is Unknown.

@@ -80,11 +80,11 @@ func (f Status) Warnings() []string {
 	if !f.HasMoved() {
 		return nil
 	}
-	var peers, feeds []string
+	var peers, tasks []string
 	for _, m := range f.members() {
 		peers = append(peers, m.PeerURLs...)
-		for _, feed := range m.Feeds {
-			feeds = append(feeds, feed.String())
+		for _, task := range m.Tasks {
+			tasks = append(tasks, task.String())
 		}
 	}
 	claim := "This cluster has MOVED, or is a COPY"
@@ -97,7 +97,7 @@ func (f Status) Warnings() []string {
 		title string
 		items []string
 	}{{"old addresses of the stores", f.OldStores()}, {"old addresses of PD", sortUsable(peers)},
-		{"inherited tasks", slices.Compact(slices.Sorted(slices.Values(feeds)))}} {
+		{"inherited tasks", slices.Compact(slices.Sorted(slices.Values(tasks)))}} {
 		if len(list.items) > 0 {
 			const most = 6
 			lines = append(lines, list.title+": "+humanize.List(list.items, most))

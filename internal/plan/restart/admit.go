@@ -33,12 +33,12 @@ func (a Admission) Steps(in Input) (requests, later []Step) {
 		s.addRequests(&step, strictLabels(false))
 		s.add(step)
 	}
-	feedSteps{s}.addPauseFeeds()
+	taskSteps{s}.addPauseTasks()
 	s.explainURL()
 	requests, s.steps = s.steps, nil
 	if in.MayLose {
 		s.addReplaceTiFlash()
-		feedSteps{s}.addBackupsAndSinks()
+		taskSteps{s}.addBackupsAndSinks()
 	}
 	for _, step := range slices.Concat(requests, s.steps) {
 		for i, line := range step.Commands {

@@ -69,18 +69,19 @@ func (s *stepBuilder) addIsolateRunningPD() {
 	}
 }
 
-// addDeleteInheritedFeeds adds the steps with which a copy drops the feeds of its original.
+// addDeleteInheritedTasks adds the steps with which a copy drops the replication tasks of its
+// original.
 //
 // "cdc cli changefeed remove" would also delete the redo log of the original's changefeed. So the
 // step deletes the keys in etcd, as "cdc cli unsafe reset" does (pingcap/tiflow release-8.5
 // cdc/owner/changefeed.go cleanupRedoManager, pkg/etcd/etcd.go ClearAllCDCInfo).
-func (s feedSteps) addDeleteInheritedFeeds() {
+func (s taskSteps) addDeleteInheritedTasks() {
 	if !s.input.Location.HasMoved() {
 		return
 	}
-	for _, program := range []pdstate.FeedProgram{pdstate.TiCDC, pdstate.TiKVCDC} {
-		if feeds := s.listFeeds(isOf(program)); len(feeds) > 0 {
-			s.add(Step{Kind: KindAfter, Feeds: feeds,
+	for _, program := range []pdstate.TaskProgram{pdstate.TiCDC, pdstate.TiKVCDC} {
+		if tasks := s.listTasks(isOf(program)); len(tasks) > 0 {
+			s.add(Step{Kind: KindAfter, Tasks: tasks,
 				What: fmt.Sprintf("Only if this cluster is a copy: before %s starts, save and "+
 					"delete its changefeeds, and skip the other steps for them", program),
 				Why:      "their sinks belong to the original, and a paused changefeed blocks GC",
@@ -91,12 +92,12 @@ func (s feedSteps) addDeleteInheritedFeeds() {
 }
 
 // addContinueLogBackups is for a cluster that has moved without a loss.
-func (s feedSteps) addContinueLogBackups() {
-	s.addForFeeds(Step{What: "Only if this cluster is a copy: remove the paused log backup",
+func (s taskSteps) addContinueLogBackups() {
+	s.addForTasks(Step{What: "Only if this cluster is a copy: remove the paused log backup",
 		Why: "its files belong to the original, and it blocks GC"},
-		s.listFeeds(isOf(pdstate.BR)), s.spellLogBackup("stop"))
-	s.addForFeeds(Step{What: "Only if the original is gone: resume the log backup"},
-		s.listFeeds(isOf(pdstate.BR), wasRunning), s.spellLogBackup("resume"))
+		s.listTasks(isOf(pdstate.BR)), s.spellLogBackup("stop"))
+	s.addForTasks(Step{What: "Only if the original is gone: resume the log backup"},
+		s.listTasks(isOf(pdstate.BR), wasRunning), s.spellLogBackup("resume"))
 }
 
 // addDeleteOldSafePoints adds a step for each service safe point that TiCDC will no longer advance.
@@ -104,7 +105,7 @@ func (s feedSteps) addContinueLogBackups() {
 //
 // The step must follow the start of TiCDC. Until then, only the old safe point keeps GC from
 // passing the checkpoints of the paused changefeeds.
-func (s feedSteps) addDeleteOldSafePoints() {
+func (s taskSteps) addDeleteOldSafePoints() {
 	if !s.input.Location.HasMoved() || s.pd == nil {
 		return
 	}

@@ -134,7 +134,7 @@ func (s *stepBuilder) addAll() {
 	if in.Edited && in.Live != nil { // PD keeps its regions and its settings
 		s.addSetConfigAside()
 		s.addSetClusterVersion()
-		feedSteps{s}.addPauseFeeds()
+		taskSteps{s}.addPauseTasks()
 		lossSteps{s}.addFollowUpsBeforeTiKV()
 		s.addStartTiKV()
 		lossSteps{s}.addFollowUpsAtStartOfTiDB()
@@ -168,7 +168,7 @@ func (s *stepBuilder) addAll() {
 	s.addStopSchedulers()
 	s.addSetClusterVersion()
 	s.addRefuseLostStores()
-	feedSteps{s}.addPauseFeeds()
+	taskSteps{s}.addPauseTasks()
 	lossSteps{s}.addFollowUpsBeforeTiKV()
 	s.addHoldGC()
 	s.addStartTiKV()
@@ -193,10 +193,10 @@ func (s *stepBuilder) addAll() {
 // cluster without its schema is only kept for the export, and its undo files record why.
 func (s *stepBuilder) addClosingSteps() {
 	if s.input.Loss.ForbidsTiDB() {
-		feedSteps{s}.addCopySinks()
+		taskSteps{s}.addCopySinks()
 		return
 	}
-	feedSteps{s}.addBackupsAndSinks()
+	taskSteps{s}.addBackupsAndSinks()
 	s.addDiscard()
 }
 

@@ -20,7 +20,7 @@ type Revival struct {
 	// Moved: the member also has to learn its new peer URL.
 	Moved bool
 	// Isolates: the entire cluster has moved. The member must lose all old addresses, and pause its
-	// feeds, before it first runs.
+	// replication tasks, before it first runs.
 	Isolates bool
 }
 

@@ -137,7 +137,7 @@ func (s *stepBuilder) addRaiseTimestamps() {
 			"then PD's timestamps are late enough",
 		Warnings: []string{"PD refuses jumps of 24h or more (max-gap-reset-ts). If its clock is " +
 			"wrong, correct it. If the clock is right, force the jump, " +
-			"which cannot be reverted: " + feedSteps{s}.curlWithTools(post("admin/reset-ts",
+			"which cannot be reverted: " + taskSteps{s}.curlWithTools(post("admin/reset-ts",
 			map[string]any{"tso": fmt.Sprint(uint64(floor)), "force-use-larger": true}))}}
 	reset := post("admin/reset-ts", map[string]string{"tso": fmt.Sprint(uint64(floor))})
 	const toleratedError = "smaller than now" // the timestamps are late enough already

@@ -10,9 +10,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 )
 
-func afterPlainRewind(tools Tools, feeds ...pdstate.ReplicationTask) []Step {
-	pd := pdWithFeeds()
-	pd.Feeds = feeds
+func afterPlainRewind(tools Tools, tasks ...pdstate.ReplicationTask) []Step {
+	pd := pdWithTasks()
+	pd.Tasks = tasks
 	return Steps(Input{Repair: &AfterRepair{ToTime: "noon", DeletedRows: "rows"}, Tools: tools,
 		Loss: &loss.Summary{Deleted: &loss.Rewind{T: 5, OnlyRows: true}}, Live: pd,
 		URL: "http://pd:1"})
@@ -27,7 +27,7 @@ func TestStepsForEachKindOfSink(t *testing.T) {
 	held.State = "stopped"
 	drainer := pdstate.ReplicationTask{Program: pdstate.Drainer, Name: "a"}
 	for _, c := range []struct {
-		feed        pdstate.ReplicationTask
+		task        pdstate.ReplicationTask
 		has, hasNot []string
 	}{
 		{plain, []string{revert}, []string{reload}},
@@ -37,10 +37,10 @@ func TestStepsForEachKindOfSink(t *testing.T) {
 		{held, []string{"second primary"}, []string{"reload the sink before"}},
 		{drainer, []string{"initial-commit-ts"}, []string{revert, "Pause", "changefeed"}},
 	} {
-		text := fmt.Sprint(afterPlainRewind(Tools{}, c.feed))
+		text := fmt.Sprint(afterPlainRewind(Tools{}, c.task))
 		for _, part := range slices.Concat(c.has, c.hasNot, []string{copied}) {
 			if strings.Contains(text, part) == slices.Contains(c.hasNot, part) {
-				t.Errorf("%#v, %q: %s", c.feed, part, text)
+				t.Errorf("%#v, %q: %s", c.task, part, text)
 			}
 		}
 	}
@@ -56,7 +56,7 @@ func TestATaskThatRunsAgainIsNoFinishedStep(t *testing.T) {
 	log, changefeed := task{Program: pdstate.BR}, task{Program: pdstate.TiCDC, Checkpoint: 9}
 	drainer := task{Program: pdstate.Drainer, Checkpoint: 9}
 	for i, c := range []struct {
-		feed   task
+		task   task
 		change func(*task)
 		want   string
 	}{
@@ -67,13 +67,13 @@ func TestATaskThatRunsAgainIsNoFinishedStep(t *testing.T) {
 		{task{Program: pdstate.TiCDC, KeepsStart: true}, runs, done},
 		{drainer, runs, open}, {drainer, paused, open}, {drainer, advanced, done},
 	} {
-		now, got := c.feed, done
+		now, got := c.task, done
 		c.change(&now)
-		for _, step := range afterPlainRewind(Tools{}, c.feed) {
-			if step.Kind == KindStopFeeds || len(step.Feeds) == 0 {
+		for _, step := range afterPlainRewind(Tools{}, c.task) {
+			if step.Kind == KindStopTasks || len(step.Tasks) == 0 {
 				continue
 			}
-			left, isOpen := step.WithPausedFeeds(&pdstate.ClusterState{Feeds: []task{now}})
+			left, isOpen := step.WithPausedTasks(&pdstate.ClusterState{Tasks: []task{now}})
 			if isOpen && strings.Contains(fmt.Sprint(left.Warnings), "HAS CONTINUED") {
 				got = warns
 			} else if isOpen && got == done {

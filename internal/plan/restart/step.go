@@ -60,9 +60,9 @@ type Step struct {
 	Nodes []string `json:"nodes,omitempty"`
 	// Peers are those that the requests remove, in the same order.
 	Peers []DestroyedPeer `json:"peers,omitempty"`
-	// Feeds are those that the step is about, with their states from before resume.
-	Feeds []pdstate.ReplicationTask `json:"feeds,omitempty"`
-	// MustNotContinue: the step is not done if one of Feeds runs again from its old start.
+	// Tasks are those that the step is about, with their states from before resume.
+	Tasks []pdstate.ReplicationTask `json:"feeds,omitempty"`
+	// MustNotContinue: the step is not done if one of Tasks runs again from its old start.
 	MustNotContinue bool `json:"must_not_continue,omitempty"`
 	// SafePoint is the id of the service safe point that the step deletes.
 	SafePoint string `json:"service_safe_point,omitempty"`
@@ -106,9 +106,9 @@ const (
 	KindAnyLabels Kind = "unbar"
 	// KindRules changes placement rules. PD may refuse that until a store has registered.
 	KindRules Kind = "rules"
-	// KindStopFeeds pauses log backups and changefeeds, before TiKV starts. Like KindIsolate, it
+	// KindStopTasks pauses log backups and changefeeds, before TiKV starts. Like KindIsolate, it
 	// lists no requests. Its commands are for operators who do not use resume.
-	KindStopFeeds Kind = "stop-feeds"
+	KindStopTasks Kind = "stop-feeds"
 	// KindStart lets the operator start TiKV, once PD shows no clients.
 	// It waits until every region has a leader.
 	KindStart Kind = "start"
@@ -147,15 +147,15 @@ func Has(steps []Step, k Kind) bool {
 func (p Step) Automatic() bool { return len(p.Requests) > 0 }
 
 // Risks returns the warnings that hold while the step is open. The others are about its commands.
-// Those about feeds and lost disks always count: an operator can resume a feed, or wipe a disk,
-// without the command.
+// Those about replication tasks and lost disks always count: an operator can resume a task, or wipe
+// a disk, without the command.
 func (p Step) Risks() []string {
 	switch {
 	case p.Risk != "":
 		return []string{p.Risk}
 	case len(p.Relaxed) > 0:
 		return listEffects("for now, ", p.Relaxed)
-	case len(p.Commands) == 0, len(p.Feeds) > 0, p.Kind == KindForget:
+	case len(p.Commands) == 0, len(p.Tasks) > 0, p.Kind == KindForget:
 		return p.Warnings
 	}
 	return nil

@@ -67,22 +67,23 @@ func New(p *plan.Plan, e Evidence) *loss.Summary {
 	for _, check := range p.OpenChecks() {
 		s.Unchecked = append(s.Unchecked, string(check))
 	}
-	return AddFeeds(s, p.PD).Accept(listAccepted(p, problems)...)
+	return AddTasks(s, p.PD).Accept(listAccepted(p, problems)...)
 }
 
-// AddFeeds returns s with those feeds of a PD that may have copied lost commits. Both may be nil.
-func AddFeeds(s *loss.Summary, pd *pdstate.ClusterState) *loss.Summary {
+// AddTasks returns s with those replication tasks of a PD that may have copied lost commits. Both
+// may be nil.
+func AddTasks(s *loss.Summary, pd *pdstate.ClusterState) *loss.Summary {
 	if pd == nil {
 		return s
 	}
-	var feeds []loss.ReplicationTask
-	for _, f := range pd.Feeds {
+	var tasks []loss.ReplicationTask
+	for _, f := range pd.Tasks {
 		if s.Overlaps(f.Start, f.Checkpoint) {
-			feeds = append(feeds, loss.ReplicationTask{Program: string(f.Program), Name: f.Name,
+			tasks = append(tasks, loss.ReplicationTask{Program: string(f.Program), Name: f.Name,
 				Checkpoint: f.Checkpoint, CheckpointTime: f.Checkpoint.RFC3339()})
 		}
 	}
-	return s.WithFeeds(feeds)
+	return s.WithTasks(tasks)
 }
 
 // listAccepted returns the names in --force whose problems have occurred.

@@ -63,7 +63,7 @@ func TestPeriod(t *testing.T) {
 		return &report.Outage{Stopped: at(stopped), Newest: at(100), WorkedUntil: at(140),
 			WorkedUntilTime: at(140).RFC3339()}
 	}
-	feed := &pdstate.ClusterState{Feeds: []pdstate.ReplicationTask{{Checkpoint: at(30)}}}
+	task := &pdstate.ClusterState{Tasks: []pdstate.ReplicationTask{{Checkpoint: at(30)}}}
 	for name, c := range map[string]struct {
 		found  []lossranges.Finding
 		outage *report.Outage
@@ -90,7 +90,7 @@ func TestPeriod(t *testing.T) {
 			want: loss.NewPeriod(at(5), at(10), true)},
 		"and a checkpoint": {outage: lostStores(10), found: []lossranges.Finding{lags(10, at(5),
 			0)},
-			pd: feed, want: loss.NewPeriod(at(5), at(30), true)},
+			pd: task, want: loss.NewPeriod(at(5), at(30), true)},
 		"a quiet region": {outage: lostStores(100), toTS: at(70), sign: at(70),
 			found: []lossranges.Finding{lags(10, at(10), 0)},
 			want:  loss.NewPeriod(at(10), at(140), true).BeginLikelyAt(at(70))},

@@ -80,7 +80,7 @@ func (l local) describeMember() *relocation.Member {
 	if err != nil {
 		return m
 	}
-	m.Stores, m.Feeds = records.Stores, records.Feeds
+	m.Stores, m.Tasks = records.Stores, records.Tasks
 	if !records.New && !records.IsIsolated() { // otherwise its address is the new one
 		for _, member := range db.Members {
 			m.PeerURLs = append(m.PeerURLs, member.PeerURLs...)

@@ -10,7 +10,7 @@ import (
 )
 
 // keysOfBR are those that BR, TiDB and TiKV 8.5 have written in TestSQLBackups of tests/real. Only
-// the path of the storage is replaced. TestFeeds wants the timestamps of "br log status".
+// the path of the storage is replaced. TestTasks wants the timestamps of "br log status".
 var keysOfBR = map[string]string{
 	"/tidb/br-stream/info/nightly-pitr": "\n0\x12.\n," + strings.Repeat("/secret-log", 4) +
 		"\x10\x81\x80\xe0\x99\xaa\xb5\xd2\xc5\x06\x18\xff\xff\x8f\xbb\xba\xd6\xad\xf0\r" +
@@ -37,7 +37,7 @@ var keysOfCDC = map[string]string{
 	"/tidb/cdc/__backup__/0/tidb/cdc/changefeed/info/b": `{}`,
 }
 
-func TestFeeds(t *testing.T) {
+func TestTasks(t *testing.T) {
 	for _, c := range []struct {
 		keys map[string]string
 		want []pdstate.ReplicationTask
@@ -60,8 +60,8 @@ func TestFeeds(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if !slices.Equal(k.Feeds, c.want) || len(k.Bad) != c.bad || len(k.Unknown) > 0 {
-			t.Errorf("feeds %#v, undecodable %q, unknown %v", k.Feeds, k.Bad, k.Unknown)
+		if !slices.Equal(k.Tasks, c.want) || len(k.Bad) != c.bad || len(k.Unknown) > 0 {
+			t.Errorf("feeds %#v, undecodable %q, unknown %v", k.Tasks, k.Bad, k.Unknown)
 		}
 		if all, err := json.Marshal(k); err != nil || strings.Contains(string(all), "secret") {
 			t.Errorf("%v: %s", err, all)
@@ -69,12 +69,12 @@ func TestFeeds(t *testing.T) {
 	}
 }
 
-func TestPauseFeedsChangesOnlyTheNamedOnes(t *testing.T) {
+func TestPauseTasksChangesOnlyTheNamedOnes(t *testing.T) {
 	const info = "/tidb/cdc/default/default/changefeed/info/"
 	keys := map[string]string{"/tidb/br-stream/info/log": "\x10\x01",
 		info + "a": `{"sink-uri":"tidb://db","state":"warning"}`, info + "b": `{"state":"failed"}`,
 		info + "new": `{"start-ts":2}`, "/topology/tidb/db:4000/info": "{}"}
-	changes, err := PauseFeeds(view(keys).Keys, []pdstate.ReplicationTask{
+	changes, err := PauseTasks(view(keys).Keys, []pdstate.ReplicationTask{
 		{Program: pdstate.BR, Name: "log", Start: 1}, {Program: pdstate.TiCDC, Name: "a"},
 		{Program: pdstate.TiCDC, Name: "b"}, {Program: pdstate.TiCDC, Name: "new", Start: 1}})
 	if err != nil || len(changes) != 2 {
@@ -89,13 +89,13 @@ func TestPauseFeedsChangesOnlyTheNamedOnes(t *testing.T) {
 		{Program: pdstate.TiCDC, Name: "a", State: "stopped", ToMySQL: true},
 		{Program: pdstate.TiCDC, Name: "b", State: "failed"},
 		{Program: pdstate.TiCDC, Name: "new", Start: 2}}
-	if err != nil || !slices.Equal(k.Feeds, want) {
-		t.Errorf("%#v, %v", k.Feeds, err)
+	if err != nil || !slices.Equal(k.Tasks, want) {
+		t.Errorf("%#v, %v", k.Tasks, err)
 	}
 }
 
-// The feeds must survive JSON, because the hash of a plan covers them.
-func FuzzFeeds(f *testing.F) {
+// The replication tasks must survive JSON, because the hash of a plan covers them.
+func FuzzTasks(f *testing.F) {
 	for _, keys := range []map[string]string{keysOfBR, keysOfCDC} {
 		for key, value := range keys {
 			f.Add(key, value)
@@ -107,9 +107,9 @@ func FuzzFeeds(f *testing.F) {
 			return
 		}
 		var again []pdstate.ReplicationTask
-		text, _ := json.Marshal(k.Feeds)
-		if err := json.Unmarshal(text, &again); err != nil || !slices.Equal(again, k.Feeds) {
-			t.Errorf("%#v becomes %#v: %v", k.Feeds, again, err)
+		text, _ := json.Marshal(k.Tasks)
+		if err := json.Unmarshal(text, &again); err != nil || !slices.Equal(again, k.Tasks) {
+			t.Errorf("%#v becomes %#v: %v", k.Tasks, again, err)
 		}
 	})
 }

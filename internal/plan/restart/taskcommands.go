@@ -32,12 +32,12 @@ type Tools struct {
 // its task.
 type BackupObject struct{ Pause, Start, Stop string }
 
-// feedSpeller returns the command for one feed.
-type feedSpeller func(pdstate.ReplicationTask) string
+// taskSpeller returns the command for one replication task.
+type taskSpeller func(pdstate.ReplicationTask) string
 
 // spellComponent returns the command that runs br or cdc. Both refuse a cluster of a release that
 // is far from their own.
-func (s feedSteps) spellComponent(name string) string {
+func (s taskSteps) spellComponent(name string) string {
 	if !s.input.Tools.Tiup {
 		return name
 	}
@@ -48,7 +48,7 @@ func (s feedSteps) spellComponent(name string) string {
 }
 
 // spellLogBackup spells "br log pause", "resume" or "stop". They need only PD.
-func (s feedSteps) spellLogBackup(verb string) feedSpeller {
+func (s taskSteps) spellLogBackup(verb string) taskSpeller {
 	return func(f pdstate.ReplicationTask) string {
 		if s.input.Tools.CurlInPod == "" {
 			return fmt.Sprintf("%s log %s --task-name %s --pd %s%s", s.spellComponent("br"), verb,
@@ -82,9 +82,9 @@ func splitChangefeedName(f pdstate.ReplicationTask) (cluster, namespace, id stri
 }
 
 // spellChangefeed spells "cdc cli changefeed" with a verb and its flags. It needs a running TiCDC.
-func (s feedSteps) spellChangefeed(verb string) feedSpeller {
+func (s taskSteps) spellChangefeed(verb string) taskSpeller {
 	// cdc finds its server through PD only if there is just the default cluster of TiCDC.
-	needsServer := len(s.listFeeds(isOf(pdstate.TiCDC), func(f pdstate.ReplicationTask) bool {
+	needsServer := len(s.listTasks(isOf(pdstate.TiCDC), func(f pdstate.ReplicationTask) bool {
 		cluster, _, _ := splitChangefeedName(f)
 		return cluster != "default"
 	})) > 0
@@ -142,7 +142,7 @@ func explainCommands(commands []string) (warnings []string) {
 // spellPauseInPD returns the line that pauses all running changefeeds while their program is
 // stopped. "cdc cli" cannot do that, and a TiCDC that starts would first write to the sinks. The
 // line prints the key of each changefeed that it has paused, and never a record with its password.
-func (s feedSteps) spellPauseInPD(program pdstate.FeedProgram) string {
+func (s taskSteps) spellPauseInPD(program pdstate.TaskProgram) string {
 	const runs = `"state":"(normal|warning|error|pending)?"`
 	put := strings.Replace(s.curlOrFail(post("/v3/kv/put", nil)), " -d null", " -d @-", 1)
 	put = strings.Replace(put, " exec ", " exec -i ", 1) // kubectl must pass the input on
@@ -155,32 +155,32 @@ func (s feedSteps) spellPauseInPD(program pdstate.FeedProgram) string {
 
 // spellSaveAndDelete returns the line that deletes all keys of a program, but only after it has
 // saved them. mktemp makes a new file that only its owner can read.
-func (s feedSteps) spellSaveAndDelete(program pdstate.FeedProgram) string {
+func (s taskSteps) spellSaveAndDelete(program pdstate.TaskProgram) string {
 	return fmt.Sprintf(`f=$(mktemp %s-keys.XXXXXX) && %s > "$f" && %s`,
 		strings.ToLower(string(program)), s.curlKeys("range", program),
 		s.curlKeys("deleterange", program))
 }
 
 // curlKeys returns the command that applies an operation of etcd to all keys of a program.
-func (s feedSteps) curlKeys(operation string, program pdstate.FeedProgram) string {
+func (s taskSteps) curlKeys(operation string, program pdstate.TaskProgram) string {
 	start, end := program.KeyRange()
 	return s.curlOrFail(post("/v3/kv/"+operation,
 		map[string][]byte{"key": []byte(start), "range_end": []byte(end)}))
 }
 
 // curlOrFail is curlWithTools for a POST, with an exit status that shows a refusal by PD.
-func (s feedSteps) curlOrFail(r pdstate.Request) string {
+func (s taskSteps) curlOrFail(r pdstate.Request) string {
 	return strings.Replace(s.curlWithTools(r), " -X POST ", " -fsS -X POST ", 1)
 }
 
 // curlWithTools is curl with the operator's certificates, or in a pod.
-func (s feedSteps) curlWithTools(r pdstate.Request) string {
+func (s taskSteps) curlWithTools(r pdstate.Request) string {
 	curl := cmp.Or(s.input.Tools.CurlInPod, "curl"+s.spellCertificates("--cacert"))
 	return curl + strings.TrimPrefix(s.curl(r), s.program("curl"))
 }
 
 // spellCertificates returns the flags of TLS, if PD uses it. caFlag names the file of the CA.
-func (s feedSteps) spellCertificates(caFlag string) (flags string) {
+func (s taskSteps) spellCertificates(caFlag string) (flags string) {
 	t := s.input.Tools
 	if s.tlsFlags() == "" || t.CACert+t.Cert == "" {
 		return strings.Replace(s.tlsFlags(), "--cacert", caFlag, 1)

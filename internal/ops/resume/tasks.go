@@ -27,25 +27,25 @@ func (r *run) findTools() (tools restart.Tools) {
 	return tools
 }
 
-// pauseFeeds carries out a step of KindStopFeeds. It pauses at once, because the operator may
+// pauseTasks carries out a step of KindStopTasks. It pauses at once, because the operator may
 // interrupt the wait for the clients. It repeats that after the wait, because a running TiCDC can
 // overwrite the state of a changefeed.
-func (r *run) pauseFeeds(ctx context.Context, s restart.Step) error {
-	if err := r.pd.PauseFeeds(ctx, s.Feeds); err != nil || !r.isBeforeStartOfTiKV() {
+func (r *run) pauseTasks(ctx context.Context, s restart.Step) error {
+	if err := r.pd.PauseTasks(ctx, s.Tasks); err != nil || !r.isBeforeStartOfTiKV() {
 		return err
 	}
 	if err := r.awaitClients(ctx); err != nil {
 		return err
 	}
-	return r.pd.PauseFeeds(ctx, s.Feeds)
+	return r.pd.PauseTasks(ctx, s.Tasks)
 }
 
 // pauseInDeployment tells the deployment of each log backup that a step is about. That is no step
-// of its own: it must also follow an isolation, a pause by someone else, and upgradeFeeds.
+// of its own: it must also follow an isolation, a pause by someone else, and upgradeTasks.
 func (r *run) pauseInDeployment(ctx context.Context) error {
 	var tasks []string
 	for _, s := range r.saved.Steps {
-		for _, f := range s.Feeds {
+		for _, f := range s.Tasks {
 			if f.Program == pdstate.BR && !slices.Contains(tasks, f.Name) {
 				tasks = append(tasks, f.Name)
 			}
@@ -57,35 +57,35 @@ func (r *run) pauseInDeployment(ctx context.Context) error {
 	return r.Launcher.PauseLogBackups(ctx, tasks)
 }
 
-// restoreEarlierStates corrects the states of the feeds in live that resume itself has paused: by
-// the isolation of a stopped PD, or in an unfinished run for an earlier repair. stopped is PD as
-// the repair has found it, and may be nil.
+// restoreEarlierStates corrects the states of the replication tasks in live that resume itself has
+// paused: by the isolation of a stopped PD, or in an unfinished run for an earlier repair. stopped
+// is PD as the repair has found it, and may be nil.
 func (r *run) restoreEarlierStates(live, stopped *pdstate.ClusterState) {
-	earlier := slices.Clone(r.feedsBeforeStart)
+	earlier := slices.Clone(r.tasksBeforeStart)
 	if stopped != nil && live.IsIsolated() && earlier == nil { // an interrupted run has isolated PD
-		earlier = slices.Clone(stopped.Feeds)
+		earlier = slices.Clone(stopped.Tasks)
 	}
 	if m := r.saved; m != nil && m.Finished == "" && r.isBeforeStartOfTiKV() {
 		for _, s := range m.Steps {
-			earlier = append(earlier, s.Feeds...)
+			earlier = append(earlier, s.Tasks...)
 		}
 	}
-	for i, f := range live.Feeds {
+	for i, f := range live.Tasks {
 		if f.State == "stopped" && slices.ContainsFunc(earlier,
 			func(old pdstate.ReplicationTask) bool { return old.Same(f) && old.State == "" }) {
-			live.Feeds[i].State = ""
+			live.Tasks[i].State = ""
 		}
 	}
 }
 
 // dropClosedSteps removes the steps that the operator has done since resume has finished, as far as
-// the feeds and the safe points in PD show that.
+// the replication tasks and the safe points in PD show that.
 func dropClosedSteps(steps []restart.Step, live *pdstate.ClusterState) []restart.Step {
 	open := []restart.Step{}
 	for _, s := range steps {
-		left, isOpen := s.WithPausedFeeds(live)
-		if s.Kind == restart.KindStopFeeds { // left for people, so resume has paused nothing
-			left, isOpen = s, len(listRemaining(s.Feeds, live)) > 0
+		left, isOpen := s.WithPausedTasks(live)
+		if s.Kind == restart.KindStopTasks { // left for people, so resume has paused nothing
+			left, isOpen = s, len(listRemaining(s.Tasks, live)) > 0
 		}
 		if isOpen {
 			open = append(open, left)
@@ -94,9 +94,9 @@ func dropClosedSteps(steps []restart.Step, live *pdstate.ClusterState) []restart
 	return open
 }
 
-// listRemaining returns the present records of those feeds that PD still has.
-func listRemaining(feeds []pdstate.ReplicationTask,
+// listRemaining returns the present records of those replication tasks that PD still has.
+func listRemaining(tasks []pdstate.ReplicationTask,
 	live *pdstate.ClusterState) []pdstate.ReplicationTask {
-	return slices.DeleteFunc(slices.Clone(live.Feeds),
-		func(f pdstate.ReplicationTask) bool { return !slices.ContainsFunc(feeds, f.Same) })
+	return slices.DeleteFunc(slices.Clone(live.Tasks),
+		func(f pdstate.ReplicationTask) bool { return !slices.ContainsFunc(tasks, f.Same) })
 }

@@ -44,30 +44,30 @@ func (s *Summary) Overlaps(start, end mvcc.TS) bool {
 		(p.Until == 0 || p.OnLostStores || start < p.Until) {
 		return true
 	}
-	// No period limits the loss of old rows. Feeds do not copy TiDB's own tables.
+	// No period limits the loss of old rows. Replication tasks do not copy TiDB's own tables.
 	return slices.ContainsFunc(s.Tables, func(t Table) bool {
 		return t.AnyAge && t.showsLoss() && !t.Owner.IsTiDB()
 	})
 }
 
-// WithFeeds returns s with more feeds.
-func (s *Summary) WithFeeds(feeds []ReplicationTask) *Summary {
-	if len(feeds) == 0 {
+// WithTasks returns s with more replication tasks.
+func (s *Summary) WithTasks(tasks []ReplicationTask) *Summary {
+	if len(tasks) == 0 {
 		return s
 	}
 	out := *s
-	out.Feeds = joinFeeds(slices.Concat(s.Feeds, feeds))
+	out.Tasks = joinTasks(slices.Concat(s.Tasks, tasks))
 	return &out
 }
 
-// joinFeeds sorts feeds, and keeps the newest entry of each.
-func joinFeeds(feeds []ReplicationTask) []ReplicationTask {
-	slices.SortFunc(feeds, func(a, b ReplicationTask) int {
+// joinTasks sorts replication tasks, and keeps the newest entry of each.
+func joinTasks(tasks []ReplicationTask) []ReplicationTask {
+	slices.SortFunc(tasks, func(a, b ReplicationTask) int {
 		return cmp.Or(cmp.Compare(b.Checkpoint, a.Checkpoint), cmp.Compare(a.Program, b.Program),
 			cmp.Compare(a.Name, b.Name))
 	})
 	seen := map[[2]string]bool{}
-	return slices.DeleteFunc(feeds, func(f ReplicationTask) bool {
+	return slices.DeleteFunc(tasks, func(f ReplicationTask) bool {
 		id := [2]string{f.Program, f.Name}
 		isRepeated := seen[id]
 		seen[id] = true
@@ -86,7 +86,7 @@ func (s *Summary) losesMoreThanRewind() bool {
 }
 
 // showsLoss is false for rows that were not compared. The operator has stated that the cluster
-// serves them, so deleting a replica pauses no feed, and demands no full backup.
+// serves them, so deleting a replica pauses no replication task, and demands no full backup.
 func (t Table) showsLoss() bool {
 	return t.Certainty != Unlikely && t.Cause != string(replicastate.LossNotCompared)
 }

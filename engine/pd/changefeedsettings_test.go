@@ -7,13 +7,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 )
 
-func decodeOneFeed(t *testing.T, key, value string) pdstate.ReplicationTask {
+func decodeOneTask(t *testing.T, key, value string) pdstate.ReplicationTask {
 	t.Helper()
 	k, err := decode("pd", view(basic(t, map[string]string{key: value})))
-	if err != nil || len(k.Feeds) != 1 || len(k.Bad)+len(k.Unknown) > 0 {
+	if err != nil || len(k.Tasks) != 1 || len(k.Bad)+len(k.Unknown) > 0 {
 		t.Fatalf("%s: %v, %+v", value, err, k)
 	}
-	return k.Feeds[0]
+	return k.Tasks[0]
 }
 
 func TestOnlyKnownSettingsAreHarmless(t *testing.T) {
@@ -41,34 +41,34 @@ func TestOnlyKnownSettingsAreHarmless(t *testing.T) {
 		`"config":{},"sink-uri":"mysql://db/?secret=1&safe-mode=on"`: "sink-uri",
 		`"config":{},"sink-uri":"mysql://u:%secret@db"`:              "sink-uri",
 	} {
-		f := decodeOneFeed(t, key, `{"sink-uri":"mysql://db",`+fields+`}`)
+		f := decodeOneTask(t, key, `{"sink-uri":"mysql://db",`+fields+`}`)
 		isTwoWay := want == "bdr-mode" || strings.HasPrefix(want, "cyclic")
 		if f.Setting != want || f.IsPlain != (want == plain) || f.IsTwoWay != isTwoWay {
 			t.Errorf("%s: %#v", fields, f)
 		}
 	}
 	for _, info := range []string{`{"sink-uri":"mysql://db"}`, `{"sink-uri":"s3://","config":{}}`} {
-		if decodeOneFeed(t, key, info).IsPlain {
+		if decodeOneTask(t, key, info).IsPlain {
 			t.Error(info, "is plain")
 		}
 	}
-	if !decodeOneFeed(t, key, `{"id":{"display":{"name":"a"}}}`).KeepsStart {
+	if !decodeOneTask(t, key, `{"id":{"display":{"name":"a"}}}`).KeepsStart {
 		t.Error("the new architecture is not recognized")
 	}
 }
 
-func TestDrainersAreFeeds(t *testing.T) {
+func TestDrainersAreTasks(t *testing.T) {
 	const key = "/tidb-binlog/v1/drainers/db:8249"
 	for state, want := range map[string]string{"online": "", "pausing": "", "paused": "stopped",
 		"offline": "removed"} {
 		record := `{"state":"` + state + `","maxCommitTS":471551586760654849}`
-		f := decodeOneFeed(t, key, record)
+		f := decodeOneTask(t, key, record)
 		if f != (pdstate.ReplicationTask{Program: pdstate.Drainer, Name: "db:8249", State: want,
 			Checkpoint: 471551586760654849}) {
 			t.Errorf("%s: %#v", state, f)
 		}
-		pd := pdstate.ClusterState{Feeds: []pdstate.ReplicationTask{f}}
-		changes, err := PauseFeeds(view(map[string]string{key: record}).Keys, pd.Feeds)
+		pd := pdstate.ClusterState{Tasks: []pdstate.ReplicationTask{f}}
+		changes, err := PauseTasks(view(map[string]string{key: record}).Keys, pd.Tasks)
 		if len(changes) > 0 || err != nil || pd.LastCheckpoint() != 0 {
 			t.Errorf("%s: %v, %v; stores worked until %d", state, changes, err, pd.LastCheckpoint())
 		}

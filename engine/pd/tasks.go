@@ -16,52 +16,52 @@ import (
 )
 
 // This file decodes the replication tasks (docs/internals/formats/pd-data.md section 14).
-// A feed exists if its "info" key does, even if the value is unreadable. Other keys have its
-// checkpoint.
+// A replication task exists if its "info" key does, even if the value is unreadable. Other keys
+// have its checkpoint.
 
-// errFeedRecord replaces the errors of parsers. These can quote the record, which has passwords.
-var errFeedRecord = errors.New("the record does not decode")
+// errTaskRecord replaces the errors of parsers. These can quote the record, which has passwords.
+var errTaskRecord = errors.New("the record does not decode")
 
-// feedID connects the keys of one feed.
-type feedID struct {
-	program pdstate.FeedProgram
+// taskID connects the keys of one replication task.
+type taskID struct {
+	program pdstate.TaskProgram
 	name    string
 }
 
-// newFeedID replaces bytes that JSON cannot keep: they would change the hash of a stored plan.
-func newFeedID(program pdstate.FeedProgram, name string) feedID {
-	return feedID{program, strings.ToValidUTF8(name, "\uFFFD")}
+// newTaskID replaces bytes that JSON cannot keep: they would change the hash of a stored plan.
+func newTaskID(program pdstate.TaskProgram, name string) taskID {
+	return taskID{program, strings.ToValidUTF8(name, "\uFFFD")}
 }
 
-// stopped is the state of a paused feed.
+// stopped is the state of a paused replication task.
 const stopped = "stopped"
 
 // idleStates are those in which TiCDC does not run a changefeed.
 var idleStates = []string{stopped, "failed", "finished", "removed"}
 
-func (id feedID) newFeed(start uint64) pdstate.ReplicationTask {
+func (id taskID) newTask(start uint64) pdstate.ReplicationTask {
 	return pdstate.ReplicationTask{Program: id.program, Name: id.name, Start: mvcc.TS(start)}
 }
 
-// completeFeeds adds the facts that have keys of their own.
-func (d *decoder) completeFeeds() {
-	for i, f := range d.k.Feeds {
-		id := feedID{f.Program, f.Name}
-		d.k.Feeds[i].Checkpoint = d.checkpoints[id]
+// completeTasks adds the facts that have keys of their own.
+func (d *decoder) completeTasks() {
+	for i, f := range d.k.Tasks {
+		id := taskID{f.Program, f.Name}
+		d.k.Tasks[i].Checkpoint = d.checkpoints[id]
 		if slices.Contains(d.paused, id) {
-			d.k.Feeds[i].State = stopped
+			d.k.Tasks[i].State = stopped
 		}
 	}
 }
 
 func (d *decoder) decodeLogPause(_ etcd.KV, args []string) error {
-	d.paused = append(d.paused, newFeedID(pdstate.BR, args[0]))
+	d.paused = append(d.paused, newTaskID(pdstate.BR, args[0]))
 	return nil
 }
 
 func (d *decoder) decodeLogBackup(kv etcd.KV, args []string) error {
 	start, err := parseStartOfLogBackup(kv.Value)
-	d.k.Feeds = append(d.k.Feeds, newFeedID(pdstate.BR, args[0]).newFeed(start))
+	d.k.Tasks = append(d.k.Tasks, newTaskID(pdstate.BR, args[0]).newTask(start))
 	return err
 }
 
@@ -71,7 +71,7 @@ func parseStartOfLogBackup(info []byte) (start uint64, _ error) {
 	for len(info) > 0 {
 		field, wireType, size := protowire.ConsumeField(info)
 		if size < 0 {
-			return 0, errFeedRecord
+			return 0, errTaskRecord
 		}
 		if field == startField && wireType == protowire.VarintType {
 			_, _, tagSize := protowire.ConsumeTag(info)
@@ -95,18 +95,18 @@ func (d *decoder) decodeGlobalCheckpoint(kv etcd.KV, args []string) error {
 // entire task, so the highest one counts.
 func (d *decoder) decodeLogCheckpoint(kv etcd.KV, args []string) error {
 	ts, err := u64be(kv.Value)
-	id := newFeedID(pdstate.BR, path.Dir(args[0]))
+	id := newTaskID(pdstate.BR, path.Dir(args[0]))
 	d.checkpoints[id] = max(d.checkpoints[id], mvcc.TS(ts))
 	return err
 }
 
 // changefeedID returns the id in a key. args are its cluster, namespace and name, or only the name.
-func changefeedID(kv etcd.KV, args []string) feedID {
+func changefeedID(kv etcd.KV, args []string) taskID {
 	program := pdstate.TiCDC
 	if strings.HasPrefix(string(kv.Key), "/tikv/") {
 		program = pdstate.TiKVCDC
 	}
-	return newFeedID(program, strings.TrimPrefix(strings.Join(args, "/"), "default/default/"))
+	return newTaskID(program, strings.TrimPrefix(strings.Join(args, "/"), "default/default/"))
 }
 
 var mysqlURI = regexp.MustCompile(`(?i)^(mysql|tidb)(\+ssl)?:`)
@@ -124,7 +124,7 @@ func (d *decoder) decodeChangefeed(kv etcd.KV, args []string) error {
 		ID any `json:"id"`
 	}
 	err := json.Unmarshal(kv.Value, &info)
-	f := changefeedID(kv, args).newFeed(info.Start)
+	f := changefeedID(kv, args).newTask(info.Start)
 	f.ToMySQL, f.KeepsStart = mysqlURI.MatchString(info.Sink), info.ID != nil
 	cyclic, _ := info.Config["cyclic-replication"].(map[string]any) // up to TiCDC 6.1
 	f.IsTwoWay = info.Config["bdr-mode"] == true || cyclic["enable"] == true
@@ -143,9 +143,9 @@ func (d *decoder) decodeChangefeed(kv etcd.KV, args []string) error {
 	if slices.Contains(idleStates, info.State) {
 		f.State = info.State
 	}
-	d.k.Feeds = append(d.k.Feeds, f)
+	d.k.Tasks = append(d.k.Tasks, f)
 	if err != nil {
-		return errFeedRecord
+		return errTaskRecord
 	}
 	return nil
 }
@@ -155,7 +155,7 @@ func (d *decoder) decodeChangefeedStatus(kv etcd.KV, args []string) error {
 		Checkpoint uint64 `json:"checkpoint-ts"`
 	}
 	if err := json.Unmarshal(kv.Value, &status); err != nil {
-		return errFeedRecord
+		return errTaskRecord
 	}
 	d.checkpoints[changefeedID(kv, args)] = mvcc.TS(status.Checkpoint)
 	return nil
@@ -168,12 +168,12 @@ func (d *decoder) decodeDrainer(kv etcd.KV, args []string) error {
 		Checkpoint uint64 `json:"maxCommitTS"`
 	}
 	err := json.Unmarshal(kv.Value, &status)
-	id := newFeedID(pdstate.Drainer, args[0])
-	f := id.newFeed(0)
+	id := newTaskID(pdstate.Drainer, args[0])
+	f := id.newTask(0)
 	f.State = map[string]string{"paused": stopped, "offline": "removed"}[status.State]
-	d.k.Feeds, d.checkpoints[id] = append(d.k.Feeds, f), mvcc.TS(status.Checkpoint)
+	d.k.Tasks, d.checkpoints[id] = append(d.k.Tasks, f), mvcc.TS(status.Checkpoint)
 	if err != nil {
-		return errFeedRecord
+		return errTaskRecord
 	}
 	return nil
 }
@@ -194,15 +194,15 @@ func (k *MemberState) listCDCSafePoints() (ids []string) {
 	return ids
 }
 
-// PauseFeeds returns the changes that pause some feeds. keys must have all keys of their programs.
-// A feed that does not run needs no change, and no key can pause a Drainer.
-func PauseFeeds(keys []etcd.KV, feeds []pdstate.ReplicationTask) ([]etcd.Change, error) {
+// PauseTasks returns the changes that pause some replication tasks. keys must have all keys of
+// their programs. A task that does not run needs no change, and no key can pause a Drainer.
+func PauseTasks(keys []etcd.KV, tasks []pdstate.ReplicationTask) ([]etcd.Change, error) {
 	return Isolate(slices.DeleteFunc(slices.Clone(keys), func(kv etcd.KV) bool {
 		if strings.HasPrefix(string(kv.Key), pausePrefix) {
 			return false
 		}
 		k, err := decode("", &etcd.State{Keys: []etcd.KV{kv}})
-		return err != nil || len(k.Feeds) == 0 || k.Feeds[0].Program == pdstate.Drainer ||
-			!slices.ContainsFunc(feeds, k.Feeds[0].Same)
+		return err != nil || len(k.Tasks) == 0 || k.Tasks[0].Program == pdstate.Drainer ||
+			!slices.ContainsFunc(tasks, k.Tasks[0].Same)
 	}))
 }

@@ -9,14 +9,14 @@ import (
 // ReplicationTask is a task that copies the commits of a cluster to another place: a log backup, a
 // changefeed or a Drainer. It leaves out that place, because the URI can have passwords.
 type ReplicationTask struct {
-	Program FeedProgram `json:"program"`
+	Program TaskProgram `json:"program"`
 	// Name begins with "CLUSTER/NAMESPACE/" if a changefeed has other ones than TiCDC's default.
 	Name string `json:"name"`
-	// The feed has copied the commits from Start to Checkpoint, and perhaps some later ones. Each
-	// is 0 if PD has no readable record of it.
+	// The replication task has copied the commits from Start to Checkpoint, and perhaps some later
+	// ones. Each is 0 if PD has no readable record of it.
 	Start      mvcc.TS `json:"start_ts,omitempty"`
 	Checkpoint mvcc.TS `json:"checkpoint_ts,omitempty"`
-	// State is "" for a feed that runs, or whose state is unknown. Otherwise it is
+	// State is "" for a replication task that runs, or whose state is unknown. Otherwise it is
 	// TiCDC's word: "stopped" (paused; a log backup, too), "failed", "finished" or "removed".
 	State string `json:"state,omitempty"`
 	// ToMySQL: the sink of the changefeed is MySQL, or compatible with it.
@@ -31,19 +31,19 @@ type ReplicationTask struct {
 	KeepsStart bool `json:"keeps_start,omitempty"`
 }
 
-// FeedProgram is the program that manages a feed.
-type FeedProgram string
+// TaskProgram is the program that manages a replication task.
+type TaskProgram string
 
 // BR makes log backups, TiCDC and TiKV-CDC make changefeeds, and Drainer is a part of TiDB Binlog.
 const (
-	BR      FeedProgram = "BR"
-	TiCDC   FeedProgram = "TiCDC"
-	TiKVCDC FeedProgram = "TiKV-CDC"
-	Drainer FeedProgram = "Drainer"
+	BR      TaskProgram = "BR"
+	TiCDC   TaskProgram = "TiCDC"
+	TiKVCDC TaskProgram = "TiKV-CDC"
+	Drainer TaskProgram = "Drainer"
 )
 
 // KeyRange returns the range [start, end) of the program's keys in PD's etcd.
-func (p FeedProgram) KeyRange() (start, end string) {
+func (p TaskProgram) KeyRange() (start, end string) {
 	switch p {
 	case BR:
 		return "/tidb/br-stream/", "/tidb/br-stream0"
@@ -55,7 +55,7 @@ func (p FeedProgram) KeyRange() (start, end string) {
 	return "/tidb/cdc", "/tidb/cdd" // newer releases also use /tidb/cdc_new
 }
 
-// String names the feed for people: `log backup "nightly"`.
+// String names the replication task for people: `log backup "nightly"`.
 func (f ReplicationTask) String() string {
 	switch f.Program {
 	case BR:
@@ -75,14 +75,14 @@ func (f ReplicationTask) Same(other ReplicationTask) bool {
 	return f.Program == other.Program && f.Name == other.Name && f.Start == other.Start
 }
 
-// LastCheckpoint returns the newest time that a feed has reached; 0 if none has advanced. A
-// checkpoint advances only while the stores work, but begins at a start that the operator chooses.
-// That of a Drainer also follows PD's clock. p may be nil.
+// LastCheckpoint returns the newest time that a replication task has reached; 0 if none has
+// advanced. A checkpoint advances only while the stores work, but begins at a start that the
+// operator chooses. That of a Drainer also follows PD's clock. p may be nil.
 func (p *ClusterState) LastCheckpoint() (ts mvcc.TS) {
 	if p == nil {
 		return 0
 	}
-	for _, f := range p.Feeds {
+	for _, f := range p.Tasks {
 		if f.Checkpoint > f.Start && f.Program != Drainer {
 			ts = max(ts, f.Checkpoint)
 		}
@@ -90,6 +90,6 @@ func (p *ClusterState) LastCheckpoint() (ts mvcc.TS) {
 	return ts
 }
 
-// KnowsFeeds is false if the cluster may have had more feeds than p.Feeds. That is so if PD was not
-// read (nil), is damaged, or knows no store because it replaces a lost PD.
-func (p *ClusterState) KnowsFeeds() bool { return p != nil && p.Damaged == "" && len(p.Stores) > 0 }
+// KnowsTasks is false if the cluster may have had more replication tasks than p.Tasks. That is so
+// if PD was not read (nil), is damaged, or knows no store because it replaces a lost PD.
+func (p *ClusterState) KnowsTasks() bool { return p != nil && p.Damaged == "" && len(p.Stores) > 0 }

@@ -34,27 +34,28 @@ func changefeedIn(state string) string {
 		state + `"}`
 }
 
-// feedKeys is the part of PD's etcd that has the feeds. Unlike a replay, it keeps what is written.
-type feedKeys struct {
+// taskKeys is the part of PD's etcd that has the replication tasks. Unlike a replay, it keeps what
+// is written.
+type taskKeys struct {
 	mu   sync.Mutex
 	keys map[string]string
 }
 
-func (f *feedKeys) set(key, value string) {
+func (f *taskKeys) set(key, value string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.keys[key] = value
 }
 
-func (f *feedKeys) all() map[string]string {
+func (f *taskKeys) all() map[string]string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return maps.Clone(f.keys)
 }
 
-// withFeeds gives PD a log backup, two running changefeeds, and a paused one.
-func (p *replay) withFeeds() *feedKeys {
-	f := &feedKeys{keys: map[string]string{logBackupKey: "\x10\x01",
+// withTasks gives PD a log backup, two running changefeeds, and a paused one.
+func (p *replay) withTasks() *taskKeys {
+	f := &taskKeys{keys: map[string]string{logBackupKey: "\x10\x01",
 		changefeedKey: changefeedIn("normal"), auditKey: changefeedIn("warning"),
 		onHoldKey: changefeedIn("stopped")}}
 	p.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -91,8 +92,8 @@ func (p *replay) withFeeds() *feedKeys {
 	return f
 }
 
-// wantPaused fails unless all feeds of withFeeds are still there, and paused.
-func (f *feedKeys) wantPaused(t *testing.T) {
+// wantPaused fails unless all replication tasks of withTasks are still there, and paused.
+func (f *taskKeys) wantPaused(t *testing.T) {
 	t.Helper()
 	keys := f.all()
 	if _, isPaused := keys[logPauseKey]; !isPaused || keys[logBackupKey] == "" {
@@ -106,12 +107,12 @@ func (f *feedKeys) wantPaused(t *testing.T) {
 	}
 }
 
-func TestTiupResumePausesFeedsBeforeTiKV(t *testing.T) {
+func TestTiupResumePausesTasksBeforeTiKV(t *testing.T) {
 	p, pd := withClients(t)
-	feeds := pd.withFeeds()
+	tasks := pd.withTasks()
 	pd.tikvStopped()
 	out, _ := p.want(0, "resume")
-	feeds.wantPaused(t)
+	tasks.wantPaused(t)
 	inOrder(t, out, `Pause the log backup "nightly", and the changefeeds`)
 	inOrder(t, out, "Left for you", "sinks.md", "$ tiup br:v", "log stop --task-name nightly",
 		"Take a new full backup", "start the other clients", "Reload the sinks", "$ tiup cdc:v",
@@ -121,10 +122,10 @@ func TestTiupResumePausesFeedsBeforeTiKV(t *testing.T) {
 	}
 }
 
-func TestStatusListsPausedFeedsUntilTheyAreGone(t *testing.T) {
+func TestStatusListsPausedTasksUntilTheyAreGone(t *testing.T) {
 	t.Parallel()
 	pd, dirs, cache := playPD(t), lost3(t), t.TempDir()
-	feeds, state := pd.withFeeds(), filepath.Join(t.TempDir(), "state")
+	tasks, state := pd.withTasks(), filepath.Join(t.TempDir(), "state")
 	run := func(args ...string) string {
 		var out strings.Builder
 		a := quietApp(t, &out, &out)
@@ -135,14 +136,14 @@ func TestStatusListsPausedFeedsUntilTheyAreGone(t *testing.T) {
 		return out.String()
 	}
 	resume := []string{"resume", "--yes", "--pd-url", pd.URL, "--state", state}
-	before := feeds.all()
+	before := tasks.all()
 	inOrder(t, run(append(resume, "--dry-run")...), `changefeeds "default/eu/audit", "orders"`)
-	if !maps.Equal(before, feeds.all()) {
+	if !maps.Equal(before, tasks.all()) {
 		t.Error("the dry run has changed PD")
 	}
 	inOrder(t, run(resume...), "the old settings of PD", "Pause the log backup", "Start TiKV now",
 		"Left for you", "sinks.md", "Start TiCDC", "Reload the sinks")
-	feeds.wantPaused(t)
+	tasks.wantPaused(t)
 	if bytes.Contains(must(os.ReadFile(state)), []byte("secret")) {
 		t.Error("the state file has a password")
 	}
@@ -150,52 +151,52 @@ func TestStatusListsPausedFeedsUntilTheyAreGone(t *testing.T) {
 		"-c on-hold")
 
 	// Somebody resumes two tasks, and skips their steps.
-	feeds.set(changefeedKey, changefeedIn("normal"))
-	feeds.mu.Lock()
-	delete(feeds.keys, logPauseKey)
-	feeds.mu.Unlock()
+	tasks.set(changefeedKey, changefeedIn("normal"))
+	tasks.mu.Lock()
+	delete(tasks.keys, logPauseKey)
+	tasks.mu.Unlock()
 	inOrder(t, run("status"), "log stop", `"nightly" HAS CONTINUED`, "-c orders",
 		`"orders" HAS CONTINUED`)
 
 	reloaded := strings.Replace(changefeedIn("normal"), "4716", "4717", 1) // it has a new start
-	feeds.set(changefeedKey, reloaded)
-	feeds.set(logBackupKey, "\x10\x02") // a new task with the old name
+	tasks.set(changefeedKey, reloaded)
+	tasks.set(logBackupKey, "\x10\x02") // a new task with the old name
 	for _, out := range []string{run("status"), run(resume...)} {
 		if strings.Contains(out, "log stop") || strings.Contains(out, "-c orders") ||
 			!strings.Contains(out, "-c audit") {
 			t.Error(out)
 		}
 	}
-	feeds.set(auditKey, reloaded)
-	feeds.set(onHoldKey, changefeedIn("removed"))
+	tasks.set(auditKey, reloaded)
+	tasks.set(onHoldKey, changefeedIn("removed"))
 	if out := run("status"); strings.Contains(out, "changefeed") {
 		t.Error(out)
 	}
 }
 
 // An earlier release has left the pause to people, who may have overlooked it.
-func TestResumeOfAReleasePausesFeeds(t *testing.T) {
+func TestResumeOfAReleasePausesTasks(t *testing.T) {
 	t.Parallel()
 	dirs := lost3(t)
 	for _, file := range []string{beforeTiKV, strings.Replace(beforeTiKV, "before", "after", 1)} {
 		pd, state := playPD(t), filepath.Join(t.TempDir(), "state")
-		feeds := pd.withFeeds()
+		tasks := pd.withTasks()
 		releasedState(t, file, dirs[0], state)
 		status, out := runApp(t, append([]string{"resume", "--yes", "--pd-url", pd.URL,
 			"--state", state}, dirs...)...)
 		if status != 0 {
 			t.Fatal(status, out)
 		}
-		feeds.wantPaused(t)
+		tasks.wantPaused(t)
 		inOrder(t, out, "Left for you", "sinks.md", "Reload the sinks")
 	}
 }
 
-func TestResumeLeavesFeedsAloneWithoutALoss(t *testing.T) {
+func TestResumeLeavesTasksAloneWithoutALoss(t *testing.T) {
 	t.Parallel()
 	pd := playPD(t)
-	feeds := pd.withFeeds()
-	before := feeds.all()
+	tasks := pd.withTasks()
+	before := tasks.all()
 	dir := filepath.Join(fixtures.Dir(t, "multi5-lost3"), "store1")
 	status, out := runApp(t, "tombstone", "--regions=61", unverified, "--yes", dir)
 	if status != 0 {
@@ -204,12 +205,12 @@ func TestResumeLeavesFeedsAloneWithoutALoss(t *testing.T) {
 	pd.answer("region/id/61", `{"id":61,"peers":[{"id":999,"store_id":8}]}`)
 	status, out = runApp(t, "resume", "--yes", "--pd-url", pd.URL, "--state",
 		filepath.Join(t.TempDir(), "state"), dir)
-	if status != 0 || !maps.Equal(before, feeds.all()) || strings.Contains(out, "changefeed") {
+	if status != 0 || !maps.Equal(before, tasks.all()) || strings.Contains(out, "changefeed") {
 		t.Error(status, out)
 	}
 }
 
-// Only after a plain rewind do the steps offer to revert the sinks of the feeds.
+// Only after a plain rewind do the steps offer to revert the sinks of the replication tasks.
 func TestResetIsPlainWithoutDDL(t *testing.T) {
 	t.Parallel()
 	s := &site{T: t, mem: fixtures.Mem(t, "tidb-types")}
@@ -249,17 +250,17 @@ func TestPrintedLinePausesChangefeeds(t *testing.T) {
 		t.Skip(err)
 	}
 	pd := playPD(t)
-	feeds := pd.withFeeds()
-	feeds.set(logPauseKey, "")
+	tasks := pd.withTasks()
+	tasks.set(logPauseKey, "")
 	in := restart.Input{URL: pd.URL, Edited: true, MayLose: true, Live: &pdstate.ClusterState{
-		Feeds: []pdstate.ReplicationTask{{Program: pdstate.TiCDC, Name: "orders"}}}}
+		Tasks: []pdstate.ReplicationTask{{Program: pdstate.TiCDC, Name: "orders"}}}}
 	shell := exec.Command("sh", "-c", restart.Steps(in)[0].Commands[0])
 	shell.Env = append(os.Environ(), "no_proxy=*")
 	out, err := shell.CombinedOutput()
 	if want := fmt.Sprintf("paused %s\npaused %s\n", changefeedKey, auditKey); string(out) != want {
 		t.Errorf("%v: %s", err, out)
 	}
-	feeds.wantPaused(t)
+	tasks.wantPaused(t)
 }
 
 func TestResumeDemandsAFullBackupIfAnEditLosesRows(t *testing.T) {

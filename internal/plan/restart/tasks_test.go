@@ -16,31 +16,31 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/relocation"
 )
 
-var someFeeds = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "it's"},
+var someTasks = []pdstate.ReplicationTask{{Program: pdstate.BR, Name: "it's"},
 	{Program: pdstate.TiCDC, Name: "a", IsPlain: true},
 	{Program: pdstate.TiCDC, Name: "default/eu/b"},
 	{Program: pdstate.TiCDC, Name: "held", State: "stopped", IsPlain: true},
 	{Program: pdstate.TiCDC, Name: "done", State: "finished", IsPlain: true}}
 
-func pdWithFeeds() *pdstate.ClusterState {
-	return &pdstate.ClusterState{Feeds: someFeeds, ClusterVersion: "8.5.7-fix",
+func pdWithTasks() *pdstate.ClusterState {
+	return &pdstate.ClusterState{Tasks: someTasks, ClusterVersion: "8.5.7-fix",
 		Stores: []pdstate.Store{{ID: 1}}}
 }
 
 // findCommand returns the index of the first step with a command that has some text, and the names
-// of its feeds. The index is -1 if there is no such step.
-func findCommand(steps []Step, part string) (at int, feeds []string) {
+// of its replication tasks. The index is -1 if there is no such step.
+func findCommand(steps []Step, part string) (at int, tasks []string) {
 	at = slices.IndexFunc(steps,
 		func(s Step) bool { return strings.Contains(strings.Join(s.Commands, "\n"), part) })
 	if at >= 0 {
-		for _, f := range steps[at].Feeds {
-			feeds = append(feeds, f.Name)
+		for _, f := range steps[at].Tasks {
+			tasks = append(tasks, f.Name)
 		}
 	}
-	return at, feeds
+	return at, tasks
 }
 
-func TestCommandsForFeeds(t *testing.T) {
+func TestCommandsForTasks(t *testing.T) {
 	const stop, flags = ` log stop --task-name 'it'\''s' --pd `, ` -c b --namespace eu --pd `
 	for _, c := range []struct {
 		url   string
@@ -58,7 +58,7 @@ func TestCommandsForFeeds(t *testing.T) {
 			"f=$(mktemp br-keys.XXXXXX) && kubectl"}},
 	} {
 		steps := Steps(Input{URL: c.url, Tools: c.tools, Repair: &AfterRepair{ToTime: "noon"},
-			Live: pdWithFeeds()})
+			Live: pdWithTasks()})
 		for _, part := range c.want {
 			if at, _ := findCommand(steps, part); at < 0 {
 				t.Errorf("no command has %s: %v", part, steps)
@@ -69,24 +69,24 @@ func TestCommandsForFeeds(t *testing.T) {
 
 func TestStepsForBackupsNeedAReason(t *testing.T) {
 	for i := range 16 {
-		loses, edited, hasFeeds, newPD := i&1 != 0, i&2 != 0, i&4 != 0, i&8 != 0
+		loses, edited, hasTasks, newPD := i&1 != 0, i&2 != 0, i&4 != 0, i&8 != 0
 		in := Input{MayLose: loses, Edited: edited, Live: new(pdstate.ClusterState)}
 		if !edited {
 			in.Repair = new(AfterRepair)
 		}
-		if hasFeeds {
-			in.Live.Feeds = someFeeds
+		if hasTasks {
+			in.Live.Tasks = someTasks
 		}
 		if !newPD {
 			in.Live.Stores = []pdstate.Store{{ID: 1}}
 		}
 		steps := Steps(in)
-		if Has(steps, KindStopFeeds) != (loses && hasFeeds) {
+		if Has(steps, KindStopTasks) != (loses && hasTasks) {
 			t.Errorf("case %04b: %v", i, steps)
 		}
 		for part, want := range map[string]bool{
-			"Take a new full backup": loses, "log stop": loses && hasFeeds,
-			"cdc cli": loses && hasFeeds, "all sinks are stale": newPD,
+			"Take a new full backup": loses, "log stop": loses && hasTasks,
+			"cdc cli": loses && hasTasks, "all sinks are stale": newPD,
 		} {
 			if strings.Contains(fmt.Sprint(steps), part) != want {
 				t.Errorf("case %04b: want %q: %t", i, part, want)
@@ -111,7 +111,7 @@ func TestOnlyAPlainRewindSparesTheReload(t *testing.T) {
 	} {
 		in := Input{Repair: &AfterRepair{ToTime: "noon", DeletedRows: "/my rows"},
 			Loss: &loss.Summary{Deleted: &loss.Rewind{T: 5, OnlyRows: true}},
-			Live: pdWithFeeds(), URL: "http://pd:1"}
+			Live: pdWithTasks(), URL: "http://pd:1"}
 		spoil(&in)
 		steps := Steps(in)
 		revert, reverted := findCommand(steps, "tikv-repair reenter '/my rows' --revert --host")
@@ -133,7 +133,7 @@ func TestOnlyAPlainRewindSparesTheReload(t *testing.T) {
 
 func TestOldSafePointIsDeletedAfterTheStartOfTiCDC(t *testing.T) {
 	const old, current = "ticdc-default-17", "ticdc-default-7"
-	pd := pdWithFeeds()
+	pd := pdWithTasks()
 	pd.CDCSafePoints, pd.EtcdClusterID = []string{old, current}, 7
 	in := Input{Live: pd, URL: "http://pd:1", Location: relocation.Status{Kind: relocation.Moved}}
 	steps := Steps(in)
@@ -144,7 +144,7 @@ func TestOldSafePointIsDeletedAfterTheStartOfTiCDC(t *testing.T) {
 		t.Fatal(steps)
 	}
 	for _, ids := range [][]string{{old, current}, {current}} {
-		_, isOpen := steps[at].WithPausedFeeds(&pdstate.ClusterState{CDCSafePoints: ids})
+		_, isOpen := steps[at].WithPausedTasks(&pdstate.ClusterState{CDCSafePoints: ids})
 		if isOpen != (len(ids) == 2) {
 			t.Errorf("with %q, open: %t", ids, isOpen)
 		}
@@ -152,7 +152,7 @@ func TestOldSafePointIsDeletedAfterTheStartOfTiCDC(t *testing.T) {
 }
 
 func TestOnlineRecoveryPausesThroughTiCDC(t *testing.T) {
-	steps := AfterOnlineRecovery(Input{Live: pdWithFeeds(), URL: "http://pd:1"})
+	steps := AfterOnlineRecovery(Input{Live: pdWithTasks(), URL: "http://pd:1"})
 	want := []string{`br log pause --task-name 'it'\''s' --pd http://pd:1`,
 		"cdc cli changefeed pause -c a --pd http://pd:1",
 		"cdc cli changefeed pause -c b --namespace eu --pd http://pd:1"}
@@ -175,7 +175,7 @@ func TestKeysAreDeletedOnlyAfterTheyAreSaved(t *testing.T) {
 			}
 			fmt.Fprint(w, "keys")
 		}))
-		line := feedSteps{newStepBuilder(Input{URL: pd.URL})}.spellSaveAndDelete(pdstate.TiCDC)
+		line := taskSteps{newStepBuilder(Input{URL: pd.URL})}.spellSaveAndDelete(pdstate.TiCDC)
 		if fault == "no file" { // root can write into any directory that exists
 			line = `rmdir "$PWD"; ` + line
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// The summary names a feed exactly if one moment is both copied and lost.
-func TestFeedMayHaveLostCommits(t *testing.T) {
+// The summary names a replication task exactly if one moment is both copied and lost.
+func TestTaskMayHaveLostCommits(t *testing.T) {
 	const n = 5
 	for i := range mvcc.TS(n * n * n * n * n) {
 		f := pdstate.ReplicationTask{Start: i % n, Checkpoint: i / n % n}
@@ -28,8 +28,8 @@ func TestFeedMayHaveLostCommits(t *testing.T) {
 		for ts := f.Start + 1; ts <= f.Checkpoint; ts++ {
 			want = want || ts > since && (until == 0 || ts <= until) || rewound != 0 && ts > rewound
 		}
-		s = AddFeeds(s, &pdstate.ClusterState{Feeds: []pdstate.ReplicationTask{f}})
-		if got := loss.Merge(s, s).Feeds; len(got) != replicastate.Btoi(want) {
+		s = AddTasks(s, &pdstate.ClusterState{Tasks: []pdstate.ReplicationTask{f}})
+		if got := loss.Merge(s, s).Tasks; len(got) != replicastate.Btoi(want) {
 			t.Fatalf("%#v, period %d to %d, T %d: %v", f, since, until, rewound, got)
 		}
 	}
