@@ -61,13 +61,13 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	if err != nil {
 		return err
 	}
-	a.Page.Violations(v.Findings)
+	a.Page.Violations(v.Violations)
 	var d term.Doc
-	d.List(len(v.Findings), 3*term.LinesShown, func(d *term.Doc, i int) {
-		d.Line("%s", v.Findings[i])
+	d.List(len(v.Violations), 3*term.LinesShown, func(d *term.Doc, i int) {
+		d.Line("%s", v.Violations[i])
 	})
 	switch {
-	case len(v.Findings) > 0:
+	case len(v.Violations) > 0:
 	case v.Unread:
 		d.Verdict(term.Unmarked, "%s: all that can be read is at %s. The rest is not verified.",
 			v.Dir, v.ToTime)
@@ -79,11 +79,11 @@ func (a *app) verify(ctx context.Context, dir string, o *verifyOptions) (err err
 	if err := a.OutputDoc(v.VerifyResult, &d); err != nil {
 		return err
 	}
-	if len(v.Findings) == 0 {
+	if len(v.Violations) == 0 {
 		return nil
 	}
 	return &errs.Error{Class: errs.ErrProblems, Op: "verify", Path: v.Dir,
 		Reason: fmt.Sprintf("%s: this store is not at %s",
-			humanize.Plural(len(v.Findings), "problem", "problems"), v.ToTime),
+			humanize.Plural(len(v.Violations), "problem", "problems"), v.ToTime),
 		Advice: v.Next}
 }

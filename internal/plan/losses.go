@@ -123,7 +123,7 @@ func (l *Losses) At(key []byte) *LossRange {
 // is nil if the plan has none, as when it rewinds a store without its cluster.
 func (p *Plan) Loss() *Losses { return cmp.Or(p.CheckedLosses, p.Losses) }
 
-// KeepLossCheck makes the findings of the loss check a part of the plan. The caller must then call
+// KeepLossCheck makes the results of the loss check a part of the plan. The caller must then call
 // Seal.
 func (p *Plan) KeepLossCheck() { p.Losses, p.Consistency = p.Loss(), p.Verdict() }
 

@@ -91,7 +91,7 @@ type Plan struct {
 	// Previewed: all stores have counted the loss of the rewind, and Problems has the verdict.
 	Previewed bool `json:"previewed,omitempty"`
 	// RowsCompared: the loss check has compared the rows of all stores, and Problems has its
-	// findings.
+	// results.
 	RowsCompared bool     `json:"rows_compared,omitempty"`
 	Forced       []string `json:"forced,omitempty"` // the problems accepted with --force
 	// PD must allocate ids and timestamps above these.

@@ -198,9 +198,9 @@ func TestTailsOfARewind(t *testing.T) {
 					t.Errorf("a server would apply the tail: entry %s", why)
 				}
 				allStart(t, c.what, s, nil)
-				findings, err := verify.Rewind(t.Context(), s, verify.Options{T: T, Full: true})
+				violations, err := verify.Rewind(t.Context(), s, verify.Options{T: T, Full: true})
 				must(t, err)
-				for _, f := range findings {
+				for _, f := range violations {
 					t.Errorf("verify: %s", f)
 				}
 				s.Close()
@@ -233,11 +233,11 @@ func TestVerifySeesATail(t *testing.T) {
 			a.write(a.region.Epoch, version(user(1), "back", T+1, T+2)...)
 		})
 		s := open(t, mem, dataDir)
-		findings, err := verify.Rewind(t.Context(), s, verify.Options{T: T})
+		violations, err := verify.Rewind(t.Context(), s, verify.Options{T: T})
 		must(t, err)
-		if len(findings) != 1 || findings[0].Truth != "tail-is-neutral" ||
-			findings[0].Region != a.region.ID {
-			t.Errorf("%s: %v", name, findings)
+		if len(violations) != 1 || violations[0].Truth != "tail-is-neutral" ||
+			violations[0].Region != a.region.ID {
+			t.Errorf("%s: %v", name, violations)
 		}
 		s.Close()
 	}

@@ -74,10 +74,10 @@ func TestRawV2(t *testing.T) {
 			t.Errorf("%v, %d entries", err, left)
 		}
 		closing(t, it)
-		findings, err := verify.Rewind(context.Background(), s,
+		violations, err := verify.Rewind(context.Background(), s,
 			verify.Options{T: ts, Full: true})
-		if err != nil || len(findings) > 0 {
-			t.Errorf("%v %v", err, findings)
+		if err != nil || len(violations) > 0 {
+			t.Errorf("%v %v", err, violations)
 		}
 		closing(t, s)
 		if i == 2 {

@@ -102,11 +102,11 @@ func (b *before) oneMoment(t *testing.T, ts mvcc.TS) {
 	same(t, "the dump before the reset, against the history", rows, b.h.rowsAt(ts))
 	same(t, "rows at T", dump(t, s, ts), rows)
 	same(t, "rows at the end of time", dump(t, s, mvcc.MaxTS), rows)
-	findings, err := verify.Rewind(context.Background(), s, verify.Options{T: ts, Full: true})
+	violations, err := verify.Rewind(context.Background(), s, verify.Options{T: ts, Full: true})
 	if err != nil {
 		t.Error(err)
 	}
-	for _, f := range findings {
+	for _, f := range violations {
 		t.Error(f)
 	}
 	nothingAbove(t, s, ts)

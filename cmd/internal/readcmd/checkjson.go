@@ -19,22 +19,22 @@ import (
 // checkedStore is the JSON form of one result.
 type checkedStore struct {
 	*check.CheckResult
-	Worst    string           `json:"worst_severity,omitempty"` // absent without a problem
-	Findings []problem.Record `json:"findings"`
+	Worst          string           `json:"worst_severity,omitempty"` // absent without a problem
+	ProblemRecords []problem.Record `json:"findings"`
 }
 
 // checkedPD is the JSON form of the result for one member of PD.
 type checkedPD struct {
 	*check.PDResult
-	Worst    string           `json:"worst_severity,omitempty"` // absent without a problem
-	Findings []problem.Record `json:"findings"`
+	Worst          string           `json:"worst_severity,omitempty"` // absent without a problem
+	ProblemRecords []problem.Record `json:"findings"`
 }
 
 // checkedTogether is the JSON form of the problems that show when stores are compared.
 type checkedTogether struct {
-	Findings   []problem.Record  `json:"findings"`
-	More       map[string]uint64 `json:"more_findings"`
-	NotChecked []string          `json:"not_checked"`
+	ProblemRecords []problem.Record  `json:"findings"`
+	More           map[string]uint64 `json:"more_findings"`
+	NotChecked     []string          `json:"not_checked"`
 	compare.Coverage
 }
 
@@ -108,10 +108,10 @@ func (c *checkRun) describe(v *recommend.Verdict) *checkOutput {
 // Spell implements term.Advised.
 func (c *checkOutput) Spell(spell hint.Speller) {
 	for _, s := range c.Stores {
-		problem.Spell(spell, s.Findings)
+		problem.Spell(spell, s.ProblemRecords)
 	}
 	for _, p := range c.PD {
-		problem.Spell(spell, p.Findings)
+		problem.Spell(spell, p.ProblemRecords)
 	}
 	for i := range c.Choices {
 		j := &c.Choices[i]
@@ -119,7 +119,7 @@ func (c *checkOutput) Spell(spell hint.Speller) {
 		problem.Spell(spell, j.Refusals, j.Accepts)
 	}
 	if c.Together != nil {
-		problem.Spell(spell, c.Together.Findings)
+		problem.Spell(spell, c.Together.ProblemRecords)
 	}
 	if l := c.Location; l != nil {
 		spell.Respell(&l.ways.IfCopy, &l.IfCopy)
@@ -131,12 +131,12 @@ func (c *checkOutput) Spell(spell hint.Speller) {
 func (c *checkOutput) addToPage(p *htmlreport.Page) {
 	p.SetLossSummary(c.LossSummary)
 	for _, member := range c.PD {
-		p.Problems(member.Findings)
+		p.Problems(member.ProblemRecords)
 	}
 	for _, s := range c.Stores {
-		p.Problems(s.Findings)
+		p.Problems(s.ProblemRecords)
 	}
 	if c.Together != nil {
-		p.Problems(c.Together.Findings)
+		p.Problems(c.Together.ProblemRecords)
 	}
 }

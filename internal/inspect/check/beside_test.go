@@ -54,7 +54,7 @@ func TestCheckShardsAddUp(t *testing.T) {
 }
 
 // Damage can come by the million: only some of a kind are kept, the others are counted.
-func TestCheckBoundsFindings(t *testing.T) {
+func TestCheckBoundsProblems(t *testing.T) {
 	p := admit(t, "single-default")
 	var ops []op
 	for i := range 250 {

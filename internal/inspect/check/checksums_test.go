@@ -22,7 +22,7 @@ func checksums(t *testing.T, p *patient) *check.CheckResult {
 	return r
 }
 
-// Every flipped byte of a table or blob file is a finding of its file, whoever points to it, and
+// Every flipped byte of a table or blob file is a problem of its file, whoever points to it, and
 // nothing else is one.
 func TestChecksumsFindFlips(t *testing.T) {
 	fixtures.Long(t)

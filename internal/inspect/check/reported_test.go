@@ -66,12 +66,12 @@ type damage struct {
 	name    string
 	fixture string
 	hurt    func(p *patient)
-	want    string // findings, by name, sorted as in the result
+	want    string // problems, by name, sorted as in the result
 	words   string // in the text of the first one
-	quick   string // findings of a quick check; "=": the same
+	quick   string // problems of a quick check; "=": the same
 }
 
-// Each kind of damage on a copy of a sound store gives exactly its finding.
+// Each kind of damage on a copy of a sound store gives exactly its problem.
 var damages = []damage{
 	{"a byte of a data block is flipped", "single-levels", func(p *patient) {
 		f, path := p.tableOf(scan.CFWrite)
@@ -484,7 +484,7 @@ func TestCheckFindsDamage(t *testing.T) {
 	}
 }
 
-// lostEntry is where a finding says that a log entry is missing.
+// lostEntry is where a problem says that a log entry is missing.
 type lostEntry struct{ region, index uint64 }
 
 func lostOf(p problem.Problem) *lostEntry {

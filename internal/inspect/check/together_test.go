@@ -97,7 +97,7 @@ func changed(id uint64, change func(s *raft_serverpb.RegionLocalState)) func(p *
 	}
 }
 
-// Each contradiction between the stores of a cluster gives exactly its finding. In multi3-lost2
+// Each contradiction between the stores of a cluster gives exactly its problem. In multi3-lost2
 // region 8 lies between regions 6 and 24.
 func TestTogetherFinds(t *testing.T) {
 	fixtures.Long(t)
@@ -266,7 +266,7 @@ func TestTogetherClusters(t *testing.T) {
 	}
 }
 
-// However many regions contradict, the findings are bounded: here every region reaches to the end
+// However many regions contradict, the problems are bounded: here every region reaches to the end
 // of the key space.
 func TestTogetherBounds(t *testing.T) {
 	cl := admitCluster(t, "multi3-merging-early")

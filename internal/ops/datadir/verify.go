@@ -19,12 +19,12 @@ import (
 )
 
 type VerifyResult struct {
-	Dir      string             `json:"dir"`
-	ToTS     string             `json:"to_ts"`
-	ToTime   string             `json:"to_time"`
-	Full     bool               `json:"full"`
-	Holds    bool               `json:"holds"`
-	Findings []verify.Violation `json:"findings"`
+	Dir        string             `json:"dir"`
+	ToTS       string             `json:"to_ts"`
+	ToTime     string             `json:"to_time"`
+	Full       bool               `json:"full"`
+	Holds      bool               `json:"holds"`
+	Violations []verify.Violation `json:"findings"`
 }
 
 // verifyAnswer is the answer of a store to verify --to-ts.
@@ -38,7 +38,7 @@ type verifyAnswer struct {
 // Locate implements rpc.Located.
 func (v *verifyAnswer) Locate(h rpc.Host) {
 	v.Dir, v.Next = h.String(), h.Advice(v.Next)
-	verify.Locate(v.Findings, h)
+	verify.Locate(v.Violations, h)
 }
 
 type VerifyArgs struct {
@@ -92,7 +92,7 @@ func verifyStore(j job, ctx context.Context, o VerifyArgs) (v verifyAnswer, err 
 	j.tellDamage(s)
 	v.Unread = unread || len(s.Damage()) > 0
 	v.VerifyResult = VerifyResult{Dir: j.Dir, ToTS: t.String(), ToTime: t.RFC3339(), Full: o.Full,
-		Holds: len(found) == 0 && !v.Unread, Findings: append([]verify.Violation{}, found...)}
+		Holds: len(found) == 0 && !v.Unread, Violations: append([]verify.Violation{}, found...)}
 	return v, nil
 }
 

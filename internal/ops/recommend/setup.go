@@ -18,8 +18,8 @@ import (
 // must fit them. This file finds the problems of that setup. No repair of the stores cures them, so
 // only the output has them among the other problems.
 
-// setupFindings are the problems of the setup.
-type setupFindings struct {
+// setupProblems are the problems of the setup.
+type setupProblems struct {
 	// ofStores has those of single stores, by directory, and ofCluster the others.
 	ofStores  map[string][]problem.Problem
 	ofCluster []problem.Problem
@@ -32,7 +32,7 @@ type setupFindings struct {
 	steps []restart.Step
 }
 
-func (s setupFindings) all() []problem.Problem {
+func (s setupProblems) all() []problem.Problem {
 	return slices.Concat(append(slices.Collect(maps.Values(s.ofStores)), s.ofCluster)...)
 }
 

@@ -95,7 +95,7 @@ type recommender struct {
 	// From the comparison of the directories:
 	compared   bool
 	crossCheck check.Together // the problems between them
-	setup      setupFindings
+	setup      setupProblems
 	admission  admission.Result
 	noData     *problem.NoData // nil if a store has data, or may have
 

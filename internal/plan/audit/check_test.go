@@ -159,12 +159,12 @@ func (s *scene) state(start, end string, empty plan.Fate) {
 		s.in.Stores = append(s.in.Stores, &report.StoreReport{StoreID: id + 1})
 	}
 	s.action(40, 3).DeleteData = true
-	finding := func(start, end string, fate plan.Fate) lossranges.Finding {
+	violation := func(start, end string, fate plan.Fate) lossranges.Finding {
 		return lossranges.Finding{Span: keyrange.Span{Start: []byte(start), End: []byte(end)},
 			MissingWrites: plan.MissingWrites{Fate: fate}}
 	}
 	s.p.Losses = lossranges.NewCatalog(nil).OfCluster([]lossranges.Finding{
-		finding(start, end, plan.FatePossible), finding("f", "", empty)})
+		violation(start, end, plan.FatePossible), violation("f", "", empty)})
 }
 
 // change makes another plan of the good one. want is the start of its only violation; "": none.

@@ -287,7 +287,7 @@ func (c Choice) mayPassGC() bool {
 			slices.ContainsFunc(c.Plan.Losses.Ranges, isCollected)
 }
 
-// Signs are the findings of check that speak for a repair.
+// Signs are the problems of check that speak for a repair.
 type Signs struct {
 	NoQuorum bool
 	// Errors: stores have errors. Curable: recover cures at least one of these.
