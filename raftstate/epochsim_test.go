@@ -12,13 +12,13 @@ import (
 	"github.com/pingcap/kvproto/pkg/raft_cmdpb"
 )
 
-// tailStory makes the entries of a tail; epochs are conf_ver/version.
-type tailStory struct {
+// entryStory makes unapplied entries; epochs are conf_ver/version.
+type entryStory struct {
 	t       *testing.T
 	entries []Entry
 }
 
-func (s *tailStory) add(confVer, version uint64, typ EntryType,
+func (s *entryStory) add(confVer, version uint64, typ EntryType,
 	admin *raft_cmdpb.AdminRequest) {
 	s.t.Helper()
 	m := raft_cmdpb.RaftCmdRequest{AdminRequest: admin, Header: &raft_cmdpb.RaftRequestHeader{
@@ -55,7 +55,7 @@ func changes(n int) *raft_cmdpb.AdminRequest {
 		ChangePeerV2: &raft_cmdpb.ChangePeerV2Request{Changes: cs}}
 }
 
-// A tail is applied entry by entry: what an admin command does to the epoch decides which of the
+// Entries are applied one by one: what an admin command does to the epoch decides which of the
 // entries behind it still count.
 func TestEpochSim(t *testing.T) {
 	ids := []uint64{11, 12, 13}
@@ -76,49 +76,49 @@ func TestEpochSim(t *testing.T) {
 	cc := EntryConfChangeV2
 	for _, c := range []struct {
 		name  string
-		tell  func(s *tailStory)
+		tell  func(s *entryStory)
 		noOps []uint64
 		after Epoch
 	}{
-		{"writes compare the version only", func(s *tailStory) {
+		{"writes compare the version only", func(s *entryStory) {
 			s.add(5, 20, 0, nil)
 			s.add(4, 20, 0, nil)
 			s.add(5, 19, 0, nil)
 		}, []uint64{12}, Epoch{ConfVer: 5, Version: 20}},
-		{"behind a split into three the old version is a no-op", func(s *tailStory) {
+		{"behind a split into three the old version is a no-op", func(s *entryStory) {
 			s.add(5, 20, 0, split)
 			s.add(5, 20, 0, nil)
 			s.add(5, 22, 0, nil)
 		}, []uint64{11}, Epoch{ConfVer: 5, Version: 22}},
-		{"a split with an old conf_ver does not happen", func(s *tailStory) {
+		{"a split with an old conf_ver does not happen", func(s *entryStory) {
 			s.add(4, 20, 0, split)
 			s.add(5, 20, 0, nil)
 		}, []uint64{10}, Epoch{ConfVer: 5, Version: 20}},
-		{"compaction of the log compares nothing", func(s *tailStory) {
+		{"compaction of the log compares nothing", func(s *entryStory) {
 			s.add(1, 1, 0, compact)
 		}, nil, Epoch{ConfVer: 5, Version: 20}},
-		{"a simple change counts one", func(s *tailStory) {
+		{"a simple change counts one", func(s *entryStory) {
 			s.add(5, 20, cc, changes(1))
 			s.add(5, 20, 0, split)
 		}, []uint64{11}, Epoch{ConfVer: 6, Version: 20}},
-		{"into a joint state with two changes and out again", func(s *tailStory) {
+		{"into a joint state with two changes and out again", func(s *entryStory) {
 			s.add(5, 20, cc, changes(2)) // one incoming, one demoting
 			s.add(7, 20, cc, changes(0))
 		}, nil, Epoch{ConfVer: 9, Version: 20}},
-		{"a merge is prepared and taken back", func(s *tailStory) {
+		{"a merge is prepared and taken back", func(s *entryStory) {
 			s.add(5, 20, 0, prepare)
 			s.add(5, 20, 0, nil)
 			s.add(6, 21, 0, rollback)
 			s.add(6, 22, 0, nil)
 		}, []uint64{11}, Epoch{ConfVer: 6, Version: 22}},
-		{"the target of a merge goes above the source", func(s *tailStory) {
+		{"the target of a merge goes above the source", func(s *entryStory) {
 			s.add(5, 20, 0, commit)
 		}, nil, Epoch{ConfVer: 5, Version: 31}},
-		{"a new leader's entry does nothing", func(s *tailStory) {
+		{"a new leader's entry does nothing", func(s *entryStory) {
 			s.entries = append(s.entries, Entry{Index: 10})
 		}, []uint64{10}, Epoch{ConfVer: 5, Version: 20}},
 	} {
-		story := &tailStory{t: t}
+		story := &entryStory{t: t}
 		c.tell(story)
 		sim := newEpochSim(RegionLocalState{
 			Region: Region{ID: 2, Epoch: Epoch{ConfVer: 5, Version: 20},

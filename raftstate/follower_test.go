@@ -194,7 +194,7 @@ func TestFollowerAfterAHole(t *testing.T) {
 		{"hole", 8, false, []Refusal{NotRefused, WrongVersion}},
 		{"old record", 9, true, []Refusal{NotRefused, WrongVersion}},
 	} {
-		log := &tailStory{t: t}
+		log := &entryStory{t: t}
 		log.add(3, 6, EntryNormal, nil)
 		log.add(3, 5, EntryNormal, nil)
 		r := followed

@@ -66,7 +66,7 @@ func DropUnapplied(b *Batch, s Store, d Drop) (Dropped, error) {
 		return Dropped{}, terms.Err
 	}
 	refuse := func(format string, args ...any) error {
-		return &errs.Error{Class: errs.ErrProblems, Op: "drop the tail", Region: d.Region,
+		return &errs.Error{Class: errs.ErrProblems, Op: "drop the entries", Region: d.Region,
 			Reason: fmt.Sprintf(format, args...)}
 	}
 	if !ok || term == 0 {

@@ -32,8 +32,8 @@ func applyState(tb testing.TB, applied, truncated, truncatedTerm, commit,
 	return &s
 }
 
-// story prints what dropping a tail gives: new records, the log, and which start rules break;
-// before it and after it.
+// story prints what dropping the unapplied entries gives: new records, the log, and which start
+// rules break; before it and after it.
 func story(t *testing.T, s Store, region uint64, raft *raftstate.RaftLocalState,
 	apply *raftstate.RaftApplyState) string {
 	t.Helper()

@@ -16,8 +16,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
-// A tail with everything in it: applied 10, committed 14, last 19; entry 16 is missing, 18 does not
-// decode.
+// Unapplied entries of each kind: applied 10, committed 14, last 19; entry 16 is missing, 18 does
+// not decode.
 func TestSummarizeUnapplied(t *testing.T) {
 	m := &memKV{}
 	put := func(index uint64, typ eraftpb.EntryType, data []byte) {
@@ -103,8 +103,8 @@ func TestSummarizeUnapplied(t *testing.T) {
 	}
 }
 
-// The tails of the fixtures: every entry is there and decodes; the killed clusters have tails, and
-// their writes carry timestamps of the time of the test.
+// The unapplied entries of the fixtures: every entry is there and decodes; the killed clusters have
+// some, and their writes carry timestamps of the time of the test.
 func TestUnappliedOfFixtures(t *testing.T) {
 	regions, entries, commits := 0, 0, 0
 	for _, archive := range []string{"multi3-lost2", "multi5-lost3", "multi3-merging-late",

@@ -13,7 +13,7 @@ import (
 // Replicas of one region that were killed at different moments: when the log of the one that lags
 // holds everything up to where another one stands, applying it must give the same data, record by
 // record, in all three column families.
-func TestAppliedTailEqualsTheReplicaThatIsAhead(t *testing.T) {
+func TestAppliedEntriesEqualTheReplicaThatIsAhead(t *testing.T) {
 	fixtures.Long(t)
 	compared, records := 0, int64(0)
 	for _, name := range []string{"multi3-lost2", "multi5-lost3", "multi3-dr-autosync",
@@ -62,8 +62,8 @@ func regionOf(s *scan.Store, id uint64) (scan.Region, bool) {
 	return scan.Region{}, false
 }
 
-// catchUp applies the tail of a's replica up to where b's stands and compares; 0 when there is
-// nothing to catch up or the log ends before.
+// catchUp applies the unapplied entries of a's replica up to where b's stands and compares; 0 when
+// there is nothing to catch up or the log ends before.
 func catchUp(t *testing.T, what string, a, b *scan.Store, r scan.Region) (compared int,
 	records int64) {
 	t.Helper()

@@ -104,7 +104,7 @@ func TestCrashCtrlCReset(t *testing.T) {
 func TestCrashCtrlCByHand(t *testing.T) {
 	fixtures.Long(t)
 	for name, mem := range map[string]*vfs.MemFS{
-		"raft-engine": withZeros(t, withTails(t,
+		"raft-engine": withZeros(t, withUnapplied(t,
 			withZeros(t, storeOf(t, "multi5-lost3", "/store0")))),
 		"raft RocksDB": storeOf(t, "multi4-dr-learner", "/store0"),
 	} {

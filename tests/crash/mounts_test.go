@@ -54,8 +54,8 @@ func TestCrashMounts(t *testing.T) {
 	// The usual store has a table in import/.
 	waiting := func(*testing.T) option { return func(*world) {} }
 	blobs := func(t *testing.T) option {
-		store := withTails(t, storeOf(t, "single-titan", dataDir))
-		id, _ := tailed(t, store)
+		store := withUnapplied(t, storeOf(t, "single-titan", dataDir))
+		id, _ := hasUnapplied(t, store)
 		return byHand(store, regionedit.Tombstone, regionedit.Args{Regions: []uint64{id}},
 			"last-replica")
 	}

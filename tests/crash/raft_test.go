@@ -46,9 +46,9 @@ func storeOf(t *testing.T, name, dir string) *vfs.MemFS {
 	return settle(t, mem)
 }
 
-// withTails writes empty entries of a next term, as a new leader would, behind the logs of all
-// regions of a store that has no tails.
-func withTails(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
+// withUnapplied writes empty entries of a next term, as a new leader would, behind the logs of all
+// regions of a store that has no unapplied entries.
+func withUnapplied(t *testing.T, mem *vfs.MemFS) *vfs.MemFS {
 	t.Helper()
 	fs := memfs.New(mem)
 	s, err := scan.Open(fs, dataDir, scan.Options{})
@@ -136,10 +136,10 @@ func cutting(before *vfs.MemFS) option {
 	return byHand(before, regionedit.CutTail, regionedit.Args{}, "raft-tail", "multi-store")
 }
 
-// dropping makes a rewind that drops the tails the command under test: it writes tables and both
-// switches.
+// dropping makes a rewind that drops the unapplied entries the command under test: it writes tables
+// and both switches.
 func dropping(t *testing.T, name string) option {
-	before := withTails(t, storeOf(t, name, "/data"))
+	before := withUnapplied(t, storeOf(t, name, "/data"))
 	return func(w *world) {
 		w.before = before
 		w.edit = func(fs fsys.FS, at time.Time) (*agent.Rewind, error) {
@@ -198,8 +198,8 @@ func (w *world) everyWrite(name string, tail bool) {
 		}
 	}
 	cut, undo := w.resetVerb(name, w.before), w.undoVerb("undo", w.after)
-	// Between the two stores no server starts: the tail cannot be applied to an apply state that no
-	// longer fits it. A rewind begins the log at the applied index: there only the fence helps.
+	// Between the two stores no server starts: the entries cannot be applied to an apply state that
+	// no longer fits it. A rewind begins the log at the applied index: there only the fence helps.
 	half := w.halfPublished(cut, "rename "+dataDir+"/db/CURRENT")
 	if stops, starts := failsToStart(t, half); stops == 0 && name != "reset" {
 		t.Errorf("between the stores all %d regions start", starts)
@@ -218,7 +218,7 @@ func (w *world) everyWrite(name string, tail bool) {
 // cut-tail on a raft-engine: at every changing operation the raft store is ahead of the key-value
 // database, never behind.
 func TestCrashCutTailRaftEngine(t *testing.T) {
-	w := newWorld(t, cutting(withZeros(t, withTails(t,
+	w := newWorld(t, cutting(withZeros(t, withUnapplied(t,
 		withZeros(t, storeOf(t, "multi5-lost3", "/store0"))))))
 	w.everyWrite("cut-tail", true)
 }
@@ -230,8 +230,8 @@ func TestCrashCutTailRaftRocksDB(t *testing.T) {
 	w.everyWrite("cut-tail", false)
 }
 
-// A rewind that drops tails, in both kinds of raft store.
-func TestCrashResetDropsTails(t *testing.T) {
+// A rewind that drops unapplied entries, in both kinds of raft store.
+func TestCrashResetDropsUnapplied(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range []string{"single-default", "single-raftdb"} {
 		t.Run(name, func(t *testing.T) {
@@ -250,7 +250,7 @@ func TestCrashByHand(t *testing.T) {
 		stride int // of the edits of the key-value database alone, which are the same on both
 	}{
 		{"raft-engine", func(t *testing.T) *vfs.MemFS {
-			return withTails(t, storeOf(t, "multi5-lost3", "/store0"))
+			return withUnapplied(t, storeOf(t, "multi5-lost3", "/store0"))
 		}, 1},
 		{"raft RocksDB", func(t *testing.T) *vfs.MemFS {
 			return storeOf(t, "multi4-dr-learner", "/store0")
@@ -260,7 +260,7 @@ func TestCrashByHand(t *testing.T) {
 			continue
 		}
 		before := store.mem(t)
-		id, own := tailed(t, before)
+		id, own := hasUnapplied(t, before)
 		regions := []uint64{id}
 		for _, c := range []struct {
 			verb  regionedit.Command
@@ -300,8 +300,8 @@ func TestCrashByHand(t *testing.T) {
 	}
 }
 
-// tailed is the first region of a store with entries that are not applied, and its own peer.
-func tailed(t *testing.T, mem *vfs.MemFS) (uint64, raftstate.Peer) {
+// hasUnapplied is the first region of a store with entries that are not applied, and its own peer.
+func hasUnapplied(t *testing.T, mem *vfs.MemFS) (uint64, raftstate.Peer) {
 	t.Helper()
 	s, err := scan.Open(memfs.New(mem), dataDir, scan.Options{})
 	must(t, err)

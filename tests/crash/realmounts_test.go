@@ -61,7 +61,7 @@ func TestRealMounts(t *testing.T) {
 		}
 		t.Cleanup(func() { must(t, syscall.Unmount(d, syscall.MNT_DETACH)) })
 	}
-	fixtures.CopyToDisk(t, withTails(t, storeOf(t, "single-default", "/data")), dataDir, m.dir)
+	fixtures.CopyToDisk(t, withUnapplied(t, storeOf(t, "single-default", "/data")), dataDir, m.dir)
 	logs, err := filepath.Glob(m.dir + "/db/*.log")
 	must(t, err)
 	for _, l := range logs {

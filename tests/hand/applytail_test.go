@@ -156,13 +156,13 @@ func user(n int) string {
 	return fmt.Sprintf("t\x80\x00\x00\x00\x00\x00\x00\x46_r\x80\x00\x00\x00\x00\x00\xF0%c", n)
 }
 
-// A tail as a leader writes it is applied up to the first entry that changes the region.
+// Entries as a leader writes them are applied up to the first one that changes the region.
 func TestApplyTailStory(t *testing.T) {
 	for _, name := range both {
 		mem := only(t, name, dataDir)
 		long := strings.Repeat("long ", 100)
 		var stop, noOp uint64
-		a := appendTail(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
+		a := appendLog(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
 			stale, newer := a.region.Epoch, a.region.Epoch
 			stale.Version--
 			newer.Version++
@@ -220,7 +220,7 @@ func TestApplyTailStory(t *testing.T) {
 	}
 }
 
-// What cannot be applied offline stops a tail at once; nothing is written then.
+// What cannot be applied offline stops the command at once; nothing is written then.
 func TestApplyTailStops(t *testing.T) {
 	for what, compose := range map[string]func(a *author){
 		"changes the peers": func(a *author) { a.confChange() },
@@ -249,7 +249,7 @@ func TestApplyTailStops(t *testing.T) {
 		},
 	} {
 		mem := only(t, "single-default", dataDir)
-		appendTail(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
+		appendLog(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
 			compose(a)
 			a.write(a.region.Epoch, version(user(1), "behind", 10, 11)...)
 		})
@@ -268,7 +268,7 @@ func TestApplyTailStops(t *testing.T) {
 func TestApplyTailStopsAtCommit(t *testing.T) {
 	const name, dir = "multi3-lost2", "/store0"
 	mem := only(t, name, dir)
-	a := appendTail(t, mem, dir, []byte(user(0)), func(first, _ uint64) uint64 {
+	a := appendLog(t, mem, dir, []byte(user(0)), func(first, _ uint64) uint64 {
 		return first
 	}, func(a *author) {
 		a.write(a.region.Epoch, version(user(1), "committed", 10, 11)...)
@@ -289,8 +289,8 @@ func TestApplyTailStopsAtCommit(t *testing.T) {
 	allStart(t, name, s, nil)
 }
 
-// The rewind of a store with a tail that can be applied.
-func TestResetWithTail(t *testing.T) {
+// The rewind of a store with unapplied entries that can be applied.
+func TestResetWithUnappliedEntries(t *testing.T) {
 	for _, name := range both {
 		T := mvcc.TS(fixtures.Facts(t, name).T2)
 		reset := func(mem *vfs.MemFS, force ...string) (*agent.Rewind, error) {
@@ -321,7 +321,7 @@ func TestResetWithTail(t *testing.T) {
 
 		// Every entry can be applied: that comes first.
 		mem := only(t, name, dataDir)
-		a := appendTail(t, mem, dataDir, []byte(user(0)), nil, data)
+		a := appendLog(t, mem, dataDir, []byte(user(0)), nil, data)
 		before := tree(t, mem, dataDir)
 		res, err := reset(mem)
 		must(t, err)

@@ -162,14 +162,14 @@ func TestCatchingUpIsKept(t *testing.T) {
 			}, prepare: func(c pairCase) {
 				do(t, c.mem, leads, regionedit.ApplyTail, regionedit.Args{Regions: []uint64{c.id}})
 				// Without history the log is empty, and begins behind the applied index.
-				appendTail(t, c.mem, leads, []byte(user(0)), func(_, last uint64) uint64 {
+				appendLog(t, c.mem, leads, []byte(user(0)), func(_, last uint64) uint64 {
 					return last
 				}, func(a *author) {
 					a.write(a.region.Epoch,
 						version(user(3), "three", 10, 11)...)
 				})
 				do(t, c.mem, leads, regionedit.ApplyTail, regionedit.Args{Regions: []uint64{c.id}})
-				appendTail(t, c.mem, leads, []byte(user(0)), nil, func(a *author) {
+				appendLog(t, c.mem, leads, []byte(user(0)), nil, func(a *author) {
 					a.entry(eraftpb.EntryType_EntryNormal, nil)
 				})
 				do(t, c.mem, leads, regionedit.CutTail, regionedit.Args{Regions: []uint64{c.id}},

@@ -36,7 +36,7 @@ func graft(t testing.TB, mem vfs.FS, dir string, change func(s *scan.Store, b *r
 	must(t, tx.Discard())
 }
 
-// author writes the log tail of one region, as its leader would have.
+// author writes the unapplied entries of one region, as its leader would have.
 type author struct {
 	t      testing.TB
 	region raftstate.Region
@@ -96,9 +96,9 @@ func (a *author) confChange() uint64 {
 						Role: metapb.PeerRole_Learner}}}})
 }
 
-// appendTail lets a leader of one more term write behind the log of the region that holds key;
+// appendLog lets a leader of one more term write behind the log of the region that holds key;
 // nothing of it is applied, and commit says how much of it is known to be committed.
-func appendTail(t testing.TB, fs vfs.FS, dir string, key []byte,
+func appendLog(t testing.TB, fs vfs.FS, dir string, key []byte,
 	commit func(first, last uint64) uint64, compose func(a *author)) *author {
 	t.Helper()
 	var a *author

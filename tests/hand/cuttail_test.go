@@ -20,7 +20,7 @@ import (
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
 
-// multis are the stores whose logs have tails: several replicas, killed under load.
+// multis are the stores whose logs have unapplied entries: several replicas, killed under load.
 func multis() []string {
 	all := []string{"multi3-merging-late", "multi3-lost2", "multi3-merging-early",
 		"multi3-dr-autosync", "multi5-lost3", "multi4-dr-learner"}
@@ -63,8 +63,8 @@ func look(t *testing.T, fs vfs.FS, dir string) *before {
 	return b
 }
 
-// tails are the live regions whose log does not end at the applied index.
-func (b *before) tails() []uint64 {
+// withUnapplied returns the live regions whose log does not end at the applied index.
+func (b *before) withUnapplied() []uint64 {
 	var out []uint64
 	for id, d := range b.derived {
 		if d.Last != d.Applied {
@@ -75,7 +75,7 @@ func (b *before) tails() []uint64 {
 	return out
 }
 
-// Every tail of every replica is cut, in both forms and in both kinds of raft store.
+// The unapplied entries of every replica are cut, in both forms and in both kinds of raft store.
 func TestCutTail(t *testing.T) {
 	fixtures.Long(t)
 	regions, cut, over := 0, uint64(0), 0
@@ -86,7 +86,7 @@ func TestCutTail(t *testing.T) {
 					mem := only(t, name, dir)
 					b := look(t, mem, dir)
 					args := regionedit.Args{KeepHistory: keep}
-					ids := b.tails()
+					ids := b.withUnapplied()
 					if len(ids) == 0 {
 						nothingToDo(t, mem, dir, regionedit.CutTail, args)
 						return
@@ -240,13 +240,13 @@ func (b *before) judge(t *testing.T, fs vfs.FS) {
 	}
 }
 
-// One region of a store: the others keep their tails.
+// One region of a store: the others keep their unapplied entries.
 func TestCutTailOfOneRegion(t *testing.T) {
 	for _, c := range []struct{ name, dir string }{{"multi5-lost3", "/store1"},
 		{"multi4-dr-learner", "/store3"}} {
 		mem := only(t, c.name, c.dir)
 		b := look(t, mem, c.dir)
-		ids := b.tails()
+		ids := b.withUnapplied()
 		if len(ids) < 1 {
 			t.Fatalf("%s%s has no tails", c.name, c.dir)
 		}
@@ -266,7 +266,7 @@ func TestCutTailIsRefused(t *testing.T) {
 		for _, dir := range fixtures.Stores(t, name) {
 			mem := only(t, name, dir)
 			b := look(t, mem, dir)
-			for _, id := range b.tails() {
+			for _, id := range b.withUnapplied() {
 				res, err := repairDry(t, mem, dir, regionedit.CutTail,
 					regionedit.Args{Regions: []uint64{id}})
 				if err == nil || !slices.Contains(problems(res), "multi-store") {

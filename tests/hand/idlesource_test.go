@@ -42,7 +42,7 @@ func appendMerge(t *testing.T, fs vfs.FS, dir, key string) (target *author) {
 	inTarget, err := mvcc.UserKey(end)
 	must(t, err)
 	commitAll := func(_, last uint64) uint64 { return last }
-	return appendTail(t, fs, dir, inTarget, commitAll, func(a *author) {
+	return appendLog(t, fs, dir, inTarget, commitAll, func(a *author) {
 		a.admin(&raft_cmdpb.AdminRequest{CmdType: raft_cmdpb.AdminCmdType_CommitMerge,
 			CommitMerge: merge})
 	})

@@ -272,7 +272,7 @@ func copyTo(to, from vfs.FS, path string) error {
 // the same database keys.
 func TestIngestKeepsItsPlace(t *testing.T) {
 	mem := only(t, "single-default", dataDir)
-	appendTail(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
+	appendLog(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
 		e := a.region.Epoch
 		stale := e
 		stale.ConfVer--
@@ -319,7 +319,7 @@ func TestResetWithIngest(t *testing.T) {
 	const name = "single-default"
 	T := mvcc.TS(fixtures.Facts(t, name).T2)
 	mem := only(t, name, dataDir)
-	appendTail(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
+	appendLog(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
 		a.write(a.region.Epoch, a.ingest(a.region.Epoch))
 	})
 	importFile(t, mem, dataDir, writeRecord(user(1), "after", T+1, T+2),

@@ -28,7 +28,7 @@ func TestInterruptedEditGoesOn(t *testing.T) {
 	fixtures.Long(t)
 	const name, dir = "multi5-lost3", "/store0"
 	start := only(t, name, dir)
-	a := appendTail(t, start, dir, nil, func(_, last uint64) uint64 {
+	a := appendLog(t, start, dir, nil, func(_, last uint64) uint64 {
 		return last
 	}, func(a *author) {
 		a.entry(eraftpb.EntryType_EntryNormal, nil)

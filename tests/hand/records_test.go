@@ -199,7 +199,7 @@ func TestSetPeers(t *testing.T) {
 			s := open(t, mem, c.dir)
 			var r scan.Region
 			for _, x := range s.Regions {
-				// With a tail if there is one: what waits there must become a no-op.
+				// With unapplied entries if there are any: they must become no-ops.
 				if d := b.derived[x.ID]; x.Live() && x.State.State == raftstate.Normal &&
 					(r.ID == 0 || d.Last > d.Applied) {
 					r = x

@@ -67,7 +67,7 @@ func TestRefusedWritesCountNowhere(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fs := only(t, "single-clean-stop", dir)
-			a := appendTail(t, fs, dir, []byte(user), func(_, last uint64) uint64 { return last },
+			a := appendLog(t, fs, dir, []byte(user), func(_, last uint64) uint64 { return last },
 				c.log)
 			s := open(t, fs, dir)
 			defer s.Close()

@@ -13,7 +13,7 @@ import (
 func TestSetPeersRefusesToSkip(t *testing.T) {
 	for _, what := range []string{"split", "missing file"} {
 		mem := only(t, "single-default", dataDir)
-		a := appendTail(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
+		a := appendLog(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
 			if what == "split" {
 				a.admin(&raft_cmdpb.AdminRequest{CmdType: raft_cmdpb.AdminCmdType_BatchSplit,
 					Splits: &raft_cmdpb.BatchSplitRequest{}})

@@ -54,7 +54,7 @@ func dumpAt(t *testing.T, s *scan.Store, ts mvcc.TS) []byte {
 	return b.Bytes()
 }
 
-// bringsBack names the first entry of a tail that a starting server would not pass over: it checks
+// bringsBack names the first unapplied entry that a starting server would not pass over: it checks
 // the epoch of writes and of most admin commands, and of the others CompactLog, TransferLeader and
 // UpdateGcPeer change neither data nor peers.
 func bringsBack(t *testing.T, s *scan.Store, id uint64) string {
@@ -86,7 +86,7 @@ func bringsBack(t *testing.T, s *scan.Store, id uint64) string {
 // A rewind applies the unapplied entries that change something at or below T, as TiKV would. It
 // deletes the others, so that none can bring a deleted version back. What cannot be read is a
 // problem.
-func TestTailsOfARewind(t *testing.T) {
+func TestUnappliedEntriesOfARewind(t *testing.T) {
 	fixtures.Long(t)
 	admin := func(kind raft_cmdpb.AdminCmdType) *raft_cmdpb.AdminRequest {
 		return &raft_cmdpb.AdminRequest{CmdType: kind}
@@ -160,7 +160,7 @@ func TestTailsOfARewind(t *testing.T) {
 		} {
 			t.Run(name+" "+c.what, func(t *testing.T) {
 				mem := only(t, name, dataDir)
-				a := appendTail(t, mem, dataDir, []byte(user(0)), nil, c.compose)
+				a := appendLog(t, mem, dataDir, []byte(user(0)), nil, c.compose)
 				untouched := tree(t, mem, dataDir)
 				r := rewinding{T: T}
 				if res, err := (rewinding{T, true}).run(t, memFS(mem), c.problem); err != nil ||
@@ -221,15 +221,15 @@ func sortedLines(b []byte) []string {
 	return l
 }
 
-// Verify knows a tail that was left as it is.
-func TestVerifySeesATail(t *testing.T) {
+// Verify knows unapplied entries that were left unchanged.
+func TestVerifySeesUnappliedEntries(t *testing.T) {
 	for _, name := range both {
 		mem := only(t, name, dataDir)
 		T := mvcc.TS(fixtures.Facts(t, name).T2)
 		if _, err := (rewinding{T: T}).run(t, memFS(mem)); err != nil {
 			t.Fatal(err)
 		}
-		a := appendTail(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
+		a := appendLog(t, mem, dataDir, []byte(user(0)), nil, func(a *author) {
 			a.write(a.region.Epoch, version(user(1), "back", T+1, T+2)...)
 		})
 		s := open(t, mem, dataDir)
@@ -243,14 +243,14 @@ func TestVerifySeesATail(t *testing.T) {
 	}
 }
 
-// A rewind that applies one part of a tail and drops the rest writes to both stores. Broken off at
-// any write, the same command goes on to the same files, and undo gives the old ones back.
-func TestInterruptedRewindWithDroppedTail(t *testing.T) {
+// A rewind that applies some unapplied entries and drops the rest writes to both stores. Broken off
+// at any write, the same command goes on to the same files, and undo gives the old ones back.
+func TestInterruptedRewindWithDroppedEntries(t *testing.T) {
 	fixtures.Long(t)
 	for _, name := range both {
 		start := only(t, name, dataDir)
 		T := mvcc.TS(fixtures.Facts(t, name).T2)
-		appendTail(t, start, dataDir, []byte(user(0)), nil, func(a *author) {
+		appendLog(t, start, dataDir, []byte(user(0)), nil, func(a *author) {
 			a.write(a.region.Epoch, version(user(1), "before T", T-2, T-1)...)
 			a.confChange()
 			a.admin(&raft_cmdpb.AdminRequest{CmdType: raft_cmdpb.AdminCmdType_ComputeHash})

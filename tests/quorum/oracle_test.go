@@ -77,7 +77,7 @@ func holdings(t testing.TB, s *scan.Store) []*held {
 		terms := &raftlog.Terms{Store: s.Raft, Region: r.ID}
 		h.lastTerm, _ = h.derived.TermOf(h.derived.Last, terms.Term)
 		must(t, terms.Err)
-		h.tail(t, s, r)
+		h.followUnapplied(t, s, r)
 		out = append(out, h)
 	}
 	return out
@@ -122,8 +122,8 @@ func versionOf(t testing.TB, dbKey, value []byte) (version, write, bool) {
 	return version{string(user), ts}, write{w.Type, w.StartTS}, true
 }
 
-// tail follows the entries above applied as TiKV does.
-func (h *held) tail(t testing.TB, s *scan.Store, r scan.Region) {
+// followUnapplied follows the entries above applied as TiKV does.
+func (h *held) followUnapplied(t testing.TB, s *scan.Store, r scan.Region) {
 	t.Helper()
 	must(t, h.waiting(s, func(e raftstate.Entry, cmd raftstate.Command, fits bool) error {
 		h.splits = h.splits || cmd.Admin != nil && len(cmd.Admin.Splits) > 0

@@ -113,7 +113,7 @@ func (b *before) oneMoment(t *testing.T, ts mvcc.TS) {
 	checkPlaces(t, b.files, s)
 	after := contentOf(t, s)
 	want, removed := b.model(t, ts)
-	// No log has a tail: the region records are in the model as they were.
+	// No log has unapplied entries: the region records are in the model as they were.
 	if d := differ(after.withoutSeqs(), want.withoutSeqs()); d != "" {
 		t.Errorf("logical content differs from the model:\n%s", d)
 	}

@@ -228,8 +228,8 @@ func TestCheckLeftoverSnapshots(t *testing.T) {
 	}
 }
 
-// tail appends an entry to the log of a region of a raft RocksDB that ingests a file.
-func (p *patient) tail(region uint64, committed bool,
+// ingest appends an entry to the log of a region of a raft RocksDB that ingests a file.
+func (p *patient) ingest(region uint64, committed bool,
 	change func(*raft_cmdpb.RaftCmdRequest, *import_sstpb.SSTMeta)) {
 	p.t.Helper()
 	p.look(func(s *scan.Store) {
@@ -272,7 +272,7 @@ func (p *patient) tail(region uint64, committed bool,
 	})
 }
 
-// addImport writes the SST that the entry of tail ingests, and returns its path.
+// addImport writes the SST that the entry of ingest ingests, and returns its path.
 func (p *patient) addImport(region uint64) string {
 	r := p.regionOf(region)
 	lower, _ := r.Bounds()
@@ -295,7 +295,7 @@ func TestCheckImports(t *testing.T) {
 		hurt              func(p *patient, path string)
 	}{
 		{"the entry's file is there", "", "", func(p *patient, _ string) {
-			p.tail(region, true, nil)
+			p.ingest(region, true, nil)
 		}},
 		{"no entry wants the file", "leftover-files", "1 still match their region",
 			func(*patient, string) {}},
@@ -308,32 +308,32 @@ func TestCheckImports(t *testing.T) {
 		{"the file is missing", "ingest-file",
 			"the file is missing; TiKV panics when it applies the entry",
 			func(p *patient, path string) {
-				p.tail(region, true, nil)
+				p.ingest(region, true, nil)
 				p.must(p.fs.Remove(path))
 			}},
 		{"the file is missing, the entry is not committed", "ingest-file",
 			"if the entry is committed", func(p *patient, path string) {
-				p.tail(region, false, nil)
+				p.ingest(region, false, nil)
 				p.must(p.fs.Remove(path))
 			}},
 		{"the file does not read", "ingest-file", "it cannot be read",
 			func(p *patient, path string) {
-				p.tail(region, true, nil)
+				p.ingest(region, true, nil)
 				p.flip(path, 5)
 			}},
 		{"the file has another length, as after a restore: TiKV does not compare", "", "",
 			func(p *patient, _ string) {
-				p.tail(region, true, func(_ *raft_cmdpb.RaftCmdRequest, m *import_sstpb.SSTMeta) {
+				p.ingest(region, true, func(_ *raft_cmdpb.RaftCmdRequest, m *import_sstpb.SSTMeta) {
 					m.Length = 5
 				})
 			}},
 		{"the file reaches beyond the region", "ingest-file", "reach beyond the region",
 			func(p *patient, path string) {
-				p.tail(region, true, nil)
+				p.ingest(region, true, nil)
 				p.table(path, "write", []byte{'z', 1})
 			}},
 		{"the entry is a no-op: the region has moved on", "", "", func(p *patient, path string) {
-			p.tail(region, true, func(c *raft_cmdpb.RaftCmdRequest, _ *import_sstpb.SSTMeta) {
+			p.ingest(region, true, func(c *raft_cmdpb.RaftCmdRequest, _ *import_sstpb.SSTMeta) {
 				e := *c.Header.RegionEpoch
 				e.Version--
 				c.Header.RegionEpoch = &e
@@ -342,7 +342,7 @@ func TestCheckImports(t *testing.T) {
 		}},
 		{"the entry's file is of another epoch: TiKV refuses it without looking", "", "",
 			func(p *patient, path string) {
-				p.tail(region, true, func(_ *raft_cmdpb.RaftCmdRequest, m *import_sstpb.SSTMeta) {
+				p.ingest(region, true, func(_ *raft_cmdpb.RaftCmdRequest, m *import_sstpb.SSTMeta) {
 					e := *m.RegionEpoch
 					e.ConfVer--
 					m.RegionEpoch = &e
@@ -392,7 +392,7 @@ func TestCheckImportsBesideUnreadEntries(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := admit(t, "single-raftdb")
 			p.addImport(region)
-			p.tail(region, true, nil)
+			p.ingest(region, true, nil)
 			p.look(func(s *scan.Store) {
 				state, err := s.RaftStateOf(region)
 				p.must(err)

@@ -40,7 +40,7 @@ func raftLog(t *testing.T, s *scan.Store, o describe.RaftLogOptions) (*describe.
 // data, and the indexes are those of the region's state.
 func TestRaftLogDecodesAndIsApplied(t *testing.T) {
 	fixtures.Long(t)
-	entries, applied, tails := 0, 0, 0
+	entries, applied, unapplied := 0, 0, 0
 	for _, name := range fixtures.Names() {
 		if fixtures.Refused(name) {
 			continue
@@ -59,7 +59,7 @@ func TestRaftLogDecodesAndIsApplied(t *testing.T) {
 				}
 				entries += len(log)
 				if d.Last > d.Applied {
-					tails++
+					unapplied++
 					if res.Unapplied.Entries() != int(d.Last-d.Applied) {
 						t.Errorf("%s%s region %d: tail of %d entries, %+v", name, dir, r.ID,
 							res.Unapplied.Entries(), d)
@@ -80,8 +80,8 @@ func TestRaftLogDecodesAndIsApplied(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d entries, %d tails, %d write records compared", entries, tails, applied)
-	if entries == 0 || applied == 0 || tails == 0 {
+	t.Logf("%d entries, %d tails, %d write records compared", entries, unapplied, applied)
+	if entries == 0 || applied == 0 || unapplied == 0 {
 		t.Error("the fixtures have nothing to look at")
 	}
 }
@@ -155,7 +155,8 @@ func TestRaftLogOptions(t *testing.T) {
 	}
 }
 
-// The summary of a tail: a region that was left with entries which are committed nowhere.
+// The summary of unapplied entries: a region that was left with entries which are committed
+// nowhere.
 func TestRaftLogUnapplied(t *testing.T) {
 	s := open(t, "multi3-merging-late", "/store0")
 	res, log := raftLog(t, s, describe.RaftLogOptions{Region: 93, Unapplied: true})

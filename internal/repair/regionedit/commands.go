@@ -15,9 +15,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan/replay"
 )
 
-// This file plans apply-tail, cut-tail and set-peers for one region. The tail is the unapplied
-// entries. A replay.RegionPlan has the region's records, its log indexes (Derived), and a summary
-// of the tail (Unapplied).
+// This file plans apply-tail, cut-tail and set-peers for one region. A replay.RegionPlan has the
+// region's records, its log indexes (Derived), and a summary of its unapplied entries (Unapplied).
 //
 // Nothing is written here. Changes of the raft store go into h.Batch, and h.Put collects new
 // records of the raft column family. A danger is no error, but is added to h.Problems. The command
@@ -40,8 +39,8 @@ func (h *regionPlanner) planRegion(rp *replay.RegionPlan) (*agent.RegionResult, 
 		Reason: "there is no such command"}
 }
 
-// applyTail applies the committed entries of the tail. h.sources has the raft logs of other stores
-// that the operator has named. They can supply entries that this replica lacks.
+// applyTail applies the unapplied entries that are committed. h.sources has the raft logs of other
+// stores that the operator has named. They can supply entries that this replica lacks.
 //
 // If the only peer of the region is on this store, all entries of its log count as committed.
 // Otherwise, the raft records of this replica and of the sources tell how far the log is committed.

@@ -360,8 +360,8 @@ func TestEngineBetweenCutAndRename(t *testing.T) {
 	}
 }
 
-// Every region of every directory that TiKV left behind loses its tail, in both forms; raft-engine
-// reads what we say that it holds.
+// Every region of every directory that TiKV left behind loses its unapplied entries, in both forms;
+// raft-engine reads what we say that it holds.
 func TestDropUnappliedOnFixtures(t *testing.T) {
 	Available(t)
 	dropped := map[bool]int{}
