@@ -241,7 +241,7 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 			func(ctx context.Context, _ int, m *cluster.Member) error {
 				r := keptrows.Request{Info: m.Info, IsDeclined: d.declinesRows()}
 				if !d.mode.onePart {
-					r.Best = newer.SpansWhereBest(c, m)
+					r.Sufficient = newer.SpansWhereSufficient(c, m)
 				}
 				return agent.KeepRows.Do(ctx, m, r)
 			})

@@ -94,7 +94,7 @@ func demandAbsent(t *testing.T, fs fsys.FS, row string) {
 	kept, err := resets.OpenKept(fs, "/data")
 	must(t, err)
 	defer kept.Store.Close()
-	for key, want := range map[string]newer.Note{row: newer.Absent, row + "x": ""} {
+	for key, want := range map[string]newer.Note{row: newer.AbsentAtT, row + "x": ""} {
 		if note, err := kept.Kept.NoteOf(mvcc.LockKey([]byte(key))); note != want || err != nil {
 			t.Errorf("%s has the note %q, want %q: %v", key, note, want, err)
 		}

@@ -35,7 +35,8 @@ const (
 )
 
 // cfNotes is a column family that TiKV does not have. It maps the database key of a row, without a
-// timestamp, to its newer.Note.
+// timestamp, to its newer.Note. That says why the files have no version at T of the row: it did not
+// exist then (AbsentAtT), or that version was unreadable (HiddenByDamage).
 const cfNotes = "notes"
 
 // index describes the directory. Later releases must read it.
@@ -45,10 +46,10 @@ type index struct {
 	StoreID    uint64       `json:"store_id"`
 	APIVersion int32        `json:"api_version"`
 	Raw        scan.RawMode `json:"raw_mode"`
-	// Live has the ranges of the stored regions. Replicas and Best are those of the Request.
-	Live     []keyrange.Span   `json:"live"`
-	Replicas []cluster.Replica `json:"replicas,omitempty"`
-	Best     []cluster.Span    `json:"best"`
+	// Live has the ranges of the stored regions. Replicas and Sufficient are those of the Request.
+	Live       []keyrange.Span   `json:"live"`
+	Replicas   []cluster.Replica `json:"replicas,omitempty"`
+	Sufficient []cluster.Span    `json:"best"`
 	// The write-ahead logs end with LoggedSeq. Log entries that the plan applies follow up to
 	// AppliedSeq, and the other entries up to LastSeq.
 	LoggedSeq  uint64 `json:"logged_seq"`

@@ -31,8 +31,8 @@ import (
 type Opened struct {
 	Store *scan.Store
 	Kept  *newer.Kept
-	// Best is that of the Request.
-	Best []cluster.Span
+	// Sufficient has the keys for which these files alone have all deleted versions.
+	Sufficient []cluster.Span
 	// IsBare tells that Write has not run. The saved files then have neither unapplied entries
 	// nor the schema, and only some locks and long values.
 	IsBare bool
@@ -86,7 +86,7 @@ func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIde
 	if err != nil {
 		return nil, errors.Join(err, s.Close())
 	}
-	return &Opened{Store: s, Kept: r.kept, Best: r.Best, IsBare: r.isBare}, nil
+	return &Opened{Store: s, Kept: r.kept, Sufficient: r.Sufficient, IsBare: r.isBare}, nil
 }
 
 // openNotes returns newer.Kept.NoteOf. It is valid until db is closed.

@@ -17,13 +17,13 @@ import (
 // hashedNotes are the notes of format 1 (release 0.10.0): the sorted xxh3 hashes of their rows.
 // That format also has copies of all long values, which are read like those of a small rewind.
 type hashedNotes struct {
-	Hidden []uint64 `json:"hidden_rows,omitempty"`
-	Absent []uint64 `json:"absent_rows,omitempty"`
+	HiddenByDamage []uint64 `json:"hidden_rows,omitempty"`
+	AbsentAtT      []uint64 `json:"absent_rows,omitempty"`
 }
 
 // upgrade adds these notes to the opened undo files as records, in memory.
 func (h hashedNotes) upgrade(db *rocks.DB) error {
-	if len(h.Hidden)+len(h.Absent) == 0 {
+	if len(h.HiddenByDamage)+len(h.AbsentAtT) == 0 {
 		return nil
 	}
 	notes := db.NewOverlay()
@@ -38,10 +38,10 @@ func (h hashedNotes) upgrade(db *rocks.DB) error {
 			if cf == scan.CFWrite {
 				row, _, _ = mvcc.SplitKey(row)
 			}
-			if _, is := slices.BinarySearch(h.Hidden, xxh3.Hash(row)); is {
-				err = notes.Add(cfNotes, ikey.KindPut, row, []byte(newer.Hidden))
-			} else if _, is := slices.BinarySearch(h.Absent, xxh3.Hash(row)); is {
-				err = notes.Add(cfNotes, ikey.KindPut, row, []byte(newer.Absent))
+			if _, is := slices.BinarySearch(h.HiddenByDamage, xxh3.Hash(row)); is {
+				err = notes.Add(cfNotes, ikey.KindPut, row, []byte(newer.HiddenByDamage))
+			} else if _, is := slices.BinarySearch(h.AbsentAtT, xxh3.Hash(row)); is {
+				err = notes.Add(cfNotes, ikey.KindPut, row, []byte(newer.AbsentAtT))
 			}
 		}
 		if err := errors.Join(err, in.Close()); err != nil {

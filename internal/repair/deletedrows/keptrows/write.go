@@ -25,10 +25,11 @@ import (
 
 // Request has the facts that only the control host knows.
 type Request struct {
-	// Info describes the store after cluster.Open. Best is the result of SpansWhereBest; nil if the
+	// Info describes the store after cluster.Open. Sufficient has the keys for which this store
+	// alone has all deleted versions: no other store has one that it is missing. It is nil if the
 	// other stores could not be asked.
-	Info *cluster.Info
-	Best []cluster.Span
+	Info       *cluster.Info
+	Sufficient []cluster.Span
 	// IsDeclined is that of the Note.
 	IsDeclined bool
 }
@@ -64,7 +65,7 @@ func Write(ctx context.Context, from Source, r Request) error {
 	w := &writer{Source: from, ctx: ctx, dir: dir, index: index{Format: indexFormat,
 		ClusterID: r.Info.ClusterID, StoreID: r.Info.StoreID,
 		APIVersion: int32(s.Ident.APIVersion), Raw: r.Info.Raw, Replicas: r.Info.Replicas,
-		Best: r.Best, LoggedSeq: max(db.State.LastSeq, db.Log.LastSequence),
+		Sufficient: r.Sufficient, LoggedSeq: max(db.State.LastSeq, db.Log.LastSequence),
 		AppliedSeq: from.Rows.AppliedSeq(), LastSeq: db.LastSeq, IsLarge: from.Plan.large != nil}}
 	err := w.write()
 	if err != nil {
@@ -210,7 +211,7 @@ func (w *writer) notePrevious(out *output, row []byte) error {
 	}
 	_, record, err := out.atT.Find(row)
 	if record == nil && err == nil {
-		return out.addNote(row, newer.Absent)
+		return out.addNote(row, newer.AbsentAtT)
 	}
 	return errs.IgnoreUnreadable(err)
 }
@@ -219,7 +220,7 @@ func (w *writer) notePrevious(out *output, row []byte) error {
 func (w *writer) copyPrevious(out *output, row []byte) error {
 	commit, record, err := out.atT.Find(row)
 	if errs.Unreadable(err) { // a version that is left can still define a table
-		err = out.addNote(row, newer.Hidden)
+		err = out.addNote(row, newer.HiddenByDamage)
 	}
 	if err != nil || commit == 0 {
 		return err
@@ -338,6 +339,6 @@ func (w *writer) noteAbsentRows(out *output) error {
 		if err := w.checkInterrupt(); err != nil {
 			return err
 		}
-		return out.addNote(row, newer.Absent)
+		return out.addNote(row, newer.AbsentAtT)
 	})
 }

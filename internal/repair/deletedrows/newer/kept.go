@@ -38,8 +38,8 @@ type Note string
 
 // The notes. Undo files store them.
 const (
-	Absent Note = "absent" // the row had no value at T
-	Hidden Note = "hidden" // damage has hidden its version at T
+	AbsentAtT      Note = "absent" // the row had no value at T
+	HiddenByDamage Note = "hidden" // damage has hidden its version at T
 )
 
 // AttachKept makes an opened excerpt answer cluster.Open, with Options.Applied, and List.
@@ -65,8 +65,8 @@ var errHidden = errs.Corruptf("", 0, "damage has hidden the previous version")
 // proven to be the true one. found is the zero Row if they have none.
 func (k *Kept) correctPrevious(row *newerRow, found *cluster.Row) error {
 	note, err := k.NoteOf(row.key)
-	switch isAbsent := note == Absent; {
-	case note == Hidden:
+	switch isAbsent := note == AbsentAtT; {
+	case note == HiddenByDamage:
 		*found = cluster.Row{Key: row.user, Err: errHidden}
 	case !k.IsLarge || keyrange.HasKey(k.Complete, row.key):
 	case !isAbsent && (found.Err != nil || k.mayLack(row.key, found.CommitTS)):
@@ -93,9 +93,9 @@ func (k *Kept) mayLack(row []byte, after mvcc.TS) bool {
 	return false
 }
 
-// SpansWhereBest returns the keys for which no other store of the cluster has a version that m is
-// missing.
-func SpansWhereBest(c *cluster.Cluster, m *cluster.Member) (spans []cluster.Span) {
+// SpansWhereSufficient returns the keys for which no other store of the cluster has a version that
+// m is missing.
+func SpansWhereSufficient(c *cluster.Cluster, m *cluster.Member) (spans []cluster.Span) {
 	for _, r := range c.Ranges() {
 		i := slices.IndexFunc(r.Holders, func(p cluster.StoreReplica) bool { return p.On == m })
 		if len(r.Holders) == 0 || i >= 0 && hasAllOf(r.Holders[i], r.Holders) {

@@ -213,19 +213,19 @@ func dirsOf(stores []rpc.Client) (dirs []string) {
 // findMissing notes the stores of the rewind that are not read, unless the others have all their
 // rows.
 func (s *saver) findMissing() error {
-	var best []cluster.Span
+	var covered []cluster.Span
 	var read []uint64
 	for i, u := range s.files {
 		if at := slices.Index(read, u.StoreID); at >= 0 {
 			return &errs.Error{Class: errs.ErrUsage, Op: "usage", Reason: fmt.Sprintf(
 				"%s and %s are both store %d", s.rewound[at].Dir(), s.rewound[i].Dir(), u.StoreID)}
 		}
-		best, read = append(best, u.Best...), append(read, u.StoreID)
+		covered, read = append(covered, u.Sufficient...), append(read, u.StoreID)
 		if u.IsBare {
 			s.result.BareStores = append(s.result.BareStores, u.StoreID)
 		}
 	}
-	if len(keyrange.Outside([]cluster.Span{scan.SpanOf(nil, nil)}, keyrange.Union(best))) > 0 {
+	if len(keyrange.Outside([]cluster.Span{scan.SpanOf(nil, nil)}, keyrange.Union(covered))) > 0 {
 		s.result.MissingStores = slices.DeleteFunc(slices.Clone(s.files[0].Stores),
 			func(id uint64) bool { return slices.Contains(read, id) })
 	}

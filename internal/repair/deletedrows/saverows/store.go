@@ -43,9 +43,9 @@ type store struct {
 // undoFiles describes the undo files of a rewind on one store.
 type undoFiles struct {
 	StoreID uint64
-	// IsBare and Best are those of keptrows.Opened, IsLarge that of newer.Kept.
+	// IsBare and Sufficient are those of keptrows.Opened, IsLarge that of newer.Kept.
 	IsBare, IsLarge bool
-	Best            []cluster.Span
+	Sufficient      []cluster.Span
 	// HasChanged: TiKV or another repair has changed the store since.
 	HasChanged, IsEncrypted bool
 
@@ -76,7 +76,7 @@ func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
 		return nil, err
 	}
 	s.local.Defer(s.kept.Store.Close)
-	u := &undoFiles{StoreID: record.StoreID, IsBare: s.kept.IsBare, Best: s.kept.Best,
+	u := &undoFiles{StoreID: record.StoreID, IsBare: s.kept.IsBare, Sufficient: s.kept.Sufficient,
 		IsLarge: s.kept.Kept.IsLarge, HasChanged: s.tx.Check() != nil,
 		IsEncrypted: layout.Encrypted}
 	return u, s.describePlan(u)
