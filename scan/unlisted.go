@@ -2,7 +2,6 @@ package scan
 
 import (
 	"bytes"
-	"cmp"
 	"errors"
 	"slices"
 	"sync"
@@ -203,9 +202,11 @@ func (s *Store) addUnlistedIfNeeded(u *rocks.Unlisted,
 		ov := s.DB.NewOverlay()
 		defer ov.Close()
 		for _, r := range needed {
-			err = cmp.Or(err, ov.Add(u.CF, r.Key.Kind, r.Key.User, r.Value))
+			if err := ov.Add(u.CF, r.Key.Kind, r.Key.User, r.Value); err != nil {
+				return err
+			}
 		}
-		return err
+		return nil
 	})
 	if err == nil && p.Keys > 0 {
 		s.Unlisted = append(s.Unlisted, p)

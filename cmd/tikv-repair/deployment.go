@@ -96,8 +96,8 @@ func (a *app) runDeployed(cmd *cobra.Command, args []string, run func(dirs []str
 	}
 	a.UseDeployment(ctx, t)
 	typed, err := t.Arguments(ctx)
-	// The advice of an error needs the flags, too.
-	if err := cmp.Or(err, a.setFlags(cmd, typed)); err != nil {
+	flagsErr := a.setFlags(cmd, typed) // the advice of an error needs the flags, too
+	if err := cmp.Or(err, flagsErr); err != nil {
 		return err
 	}
 	return run(typed.Dirs)

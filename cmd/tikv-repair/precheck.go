@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -40,7 +39,10 @@ func (a *app) checkRepairFlags(cmd *cobra.Command, o *planOptions) error {
 	a.checkBeforeStop = func() error {
 		return a.checkRunningCluster(cmd, o, planner, deletedRows)
 	}
-	return cmp.Or(err, deletedRows.Check())
+	if err != nil {
+		return err
+	}
+	return deletedRows.Check()
 }
 
 // checkRunningCluster returns the refusal with which a repair is certain to end. If it finds none,
@@ -48,7 +50,10 @@ func (a *app) checkRepairFlags(cmd *cobra.Command, o *planOptions) error {
 func (a *app) checkRunningCluster(cmd *cobra.Command, o *planOptions, planner plan.Options,
 	deletedRows deletedrows.Options) error {
 	ctx, t, dirs := cmd.Context(), a.deployed, a.deployed.ArgNodes.Dirs()
-	if err := cmp.Or(a.OneStore(dirs), a.checkNotMixed(cmd)); err != nil {
+	if err := a.OneStore(dirs); err != nil {
+		return err
+	}
+	if err := a.checkNotMixed(cmd); err != nil {
 		return err
 	}
 	if page := cmd.Flag("html").Value.String(); page != "" {

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -64,7 +63,10 @@ func (r Running) DryRun(ctx context.Context, stores []rpc.Client, o ClusterOptio
 		d.summarizeLoss()
 		out.Loss = d.plan.LossSummary
 	}
-	return cmp.Or(errs.Interrupted(ctx), d.findFullDisk(ctx))
+	if err := errs.Interrupted(ctx); err != nil {
+		return err
+	}
+	return d.findFullDisk(ctx)
 }
 
 // whileRunning returns the options of a dry run that reads little, and accepts running stores.

@@ -67,7 +67,10 @@ func (r *response) write(kind byte, p []byte) error {
 		}
 	}
 	if kind == frameMessage {
-		return cmp.Or(r.w.Flush(), r.out.Flush())
+		if err := r.w.Flush(); err != nil {
+			return err
+		}
+		return r.out.Flush()
 	}
 	return nil
 }

@@ -234,7 +234,10 @@ func (a *App) begin(cmd *cobra.Command, args []string) error {
 	a.Args = withPlainSwitches(a.Args, cmd.Flags())
 	a.Hosts.commandLineFlags = a.typedFlags()
 	a.Hosts.hasRemoteStore = a.namesRemoteStore(args)
-	if err := cmp.Or(a.checkPDIsDirectory(), a.checkFlagHosts(args)); err != nil {
+	if err := a.checkPDIsDirectory(); err != nil {
+		return err
+	}
+	if err := a.checkFlagHosts(args); err != nil {
 		return err
 	}
 	if a.logFile != "" {

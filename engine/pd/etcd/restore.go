@@ -45,7 +45,10 @@ func Restore(fs fsys.FS, dir string, from *State, self Member, changes []Change)
 			return err
 		}
 		err := fsys.WriteFileSync(fs, fs.PathJoin(parent, file.name), file.content, from.Backend)
-		if err := cmp.Or(err, fsys.SyncDir(fs, parent)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := fsys.SyncDir(fs, parent); err != nil {
 			return err
 		}
 	}

@@ -59,22 +59,23 @@ func (k *keyRecords) reset() {
 // load takes the next piece of the current row of a cursor. Raw pairs that have expired by now, in
 // seconds since 1970, count as deleted. It continues after an error, and returns the first one.
 func (k *keyRecords) load(c *scan.Cursor, raw scan.RawMode, now uint64) (err error) {
+	noteError := func(e error) { err = cmp.Or(err, e) }
 	k.reset()
 	if k.lock = append(k.lock[:0], c.Lock()...); len(k.lock) > 0 {
 		locks, _, _ := mvcc.ParseLocks(k.lock) // if it does not decode, its bytes are compared
 		for _, l := range locks {
 			if l.NeedsDefault() {
-				err = cmp.Or(err, k.addValue(c, l.StartTS))
+				noteError(k.addValue(c, l.StartTS))
 			}
 		}
 	}
 	for v := range c.Versions {
 		if raw != scan.RawNone {
-			err = cmp.Or(err, k.addPair(c, v, raw, now))
+			noteError(k.addPair(c, v, raw, now))
 		} else {
 			k.data = append(k.data, v.Value...)
 			if w, bad := mvcc.PeekWrite(v.Value); bad == nil && w.NeedsDefault() {
-				err = cmp.Or(err, k.addValue(c, w.StartTS))
+				noteError(k.addValue(c, w.StartTS))
 			}
 		}
 		k.versions = append(k.versions, version{v.TS, len(k.data)})

@@ -68,7 +68,8 @@ func (s *Store) EstimateSizes(regions []*describe.RegionInfo) error {
 	for _, name := range []string{scan.CFDefault, scan.CFWrite, scan.CFLock} {
 		cf := s.store.DB.CF(name)
 		err := s.store.DB.ReadStrictly(func() error {
-			return cmp.Or(all.addSSTs(cf), all.addLog(cf))
+			sstErr, logErr := all.addSSTs(cf), all.addLog(cf) // the log counts despite a bad SST
+			return cmp.Or(sstErr, logErr)
 		})
 		if errs.IgnoreUnreadable(err) != nil {
 			return err
@@ -88,7 +89,8 @@ func (all sizedRegions) addSSTs(cf *rocks.CF) (first error) {
 		isWanted := slices.ContainsFunc(regions, func(r sizedRegion) bool { return r.bytes != nil })
 		if isWanted && len(regions) > 1 && opened < maxIndexes {
 			opened++
-			first = cmp.Or(first, regions.addBlocks(cf, f))
+			err := regions.addBlocks(cf, f)
+			first = cmp.Or(first, err)
 		} else {
 			regions.share(f.Size)
 		}

@@ -32,9 +32,10 @@ type DDL struct {
 func (c *Cluster) DDL(ctx context.Context, since mvcc.TS, tables []*Table) ([]DDL, error) {
 	steps, skipped, err := c.readRedefinitions(ctx, since)
 	endsDatabase := map[mvcc.TS]bool{}
-	err = cmp.Or(err, c.Versions(ctx, []cluster.Span{c.span(tidb.DatabaseRange())},
+	versionsErr := c.Versions(ctx, []cluster.Span{c.span(tidb.DatabaseRange())},
 		cluster.Window{After: since, Until: c.T, NoValues: true},
-		func(r *cluster.Row) error { endsDatabase[r.CommitTS] = r.Deleted; return nil }))
+		func(r *cluster.Row) error { endsDatabase[r.CommitTS] = r.Deleted; return nil })
+	err = cmp.Or(err, versionsErr)
 	if c.schemaGiven || tables == nil { // the output does not depend on the stores' schema
 		skipped, err = nil, errs.IgnoreUnreadable(err)
 	}

@@ -1,7 +1,6 @@
 package export
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -149,7 +148,10 @@ func (c *Cluster) Select(ctx context.Context, from *Cluster, tables []*Table,
 	}
 	err = c.eachWrite(ctx, from.T, keyrange.NonEmptyUnion(in.spans),
 		func(r *cluster.Row) { s.Has(r.StartTS, r.CommitTS) })
-	if err = cmp.Or(err, s.CheckAllFound()); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := s.CheckAllFound(); err != nil {
 		return err
 	}
 	return c.excuseOmitted(ctx, from)

@@ -49,7 +49,8 @@ func (c *Cluster) newestTables(ctx context.Context) (map[int64]*Table, error) {
 			if k.Kind != kind || r.Deleted {
 				continue
 			}
-			if err := cmp.Or(r.Err, schema.Add(k, r.Value)); err != nil {
+			addErr := schema.Add(k, r.Value)
+			if err := cmp.Or(r.Err, addErr); err != nil {
 				c.unread = append(c.unread, fmt.Sprintf("the newest definition of id %d: %v",
 					cmp.Or(k.TableID, k.DBID), err))
 			}

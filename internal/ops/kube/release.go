@@ -1,7 +1,6 @@
 package kube
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -25,7 +24,13 @@ import (
 // release ends the hold of the released servers, so that at least the wanted ones get new pods.
 // These keep their helpers until handOverNodes.
 func (c *cluster) release(ctx context.Context, released, wanted deploy.Nodes) error {
-	if err := cmp.Or(c.readPods(ctx), c.readClaims(ctx), c.readSets(ctx)); err != nil {
+	if err := c.readPods(ctx); err != nil {
+		return err
+	}
+	if err := c.readClaims(ctx); err != nil {
+		return err
+	}
+	if err := c.readSets(ctx); err != nil {
 		return err
 	}
 	// A pod would keep a deleted claim from vanishing, and its server from getting a new one.

@@ -170,15 +170,25 @@ func prepareForcedStart(fs fsys.FS, dir string, now time.Time) (string, error) {
 // copyTree copies a file, or a directory with all its files. It returns the first error.
 func copyTree(fs fsys.FS, from, to string) error {
 	st, err := fs.Stat(from)
-	if err != nil || !st.IsDir() {
-		return errs.IO("copy", from, cmp.Or(err, vfs.Copy(fs, from, to)))
+	if err != nil {
+		return errs.IO("copy", from, err)
+	}
+	if !st.IsDir() {
+		return errs.IO("copy", from, vfs.Copy(fs, from, to))
 	}
 	names, err := fs.List(from)
-	err = errs.IO("copy", from, cmp.Or(err, fs.MkdirAll(to, 0o700)))
-	for i := 0; i < len(names) && err == nil; i++ {
-		err = copyTree(fs, fs.PathJoin(from, names[i]), fs.PathJoin(to, names[i]))
+	if err == nil {
+		err = fs.MkdirAll(to, 0o700)
 	}
-	return cmp.Or(err, fsys.SyncDir(fs, to))
+	if err != nil {
+		return errs.IO("copy", from, err)
+	}
+	for _, name := range names {
+		if err := copyTree(fs, fs.PathJoin(from, name), fs.PathJoin(to, name)); err != nil {
+			return err
+		}
+	}
+	return fsys.SyncDir(fs, to)
 }
 
 // runAlone starts pd-server on loopback, where no TiKV or TiDB finds it. It waits until the server

@@ -1,7 +1,6 @@
 package agent
 
 import (
-	"cmp"
 	"errors"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
@@ -21,7 +20,10 @@ func ShortenRecord(tx *journal.Tx,
 	_ error) {
 	var f undoPlanFile
 	var res Result
-	if err := cmp.Or(tx.PlanWithLists(&f), tx.ResultWithLists(&res)); err != nil {
+	if err := tx.PlanWithLists(&f); err != nil {
+		return nil, nil, err
+	}
+	if err := tx.ResultWithLists(&res); err != nil {
 		return nil, nil, err
 	}
 	p, err := f.outlineIn(tx)

@@ -61,7 +61,10 @@ func (l *Logs) Verify(safePoint mvcc.TS) (doubted []uint64, err error) {
 			values: map[string]uint32{}, raw: map[string][][]byte{}, doubted: map[uint64]bool{}}
 		for _, id := range groups[i] {
 			runs := h.Runs[id]
-			if err := cmp.Or(v.readLog(id, runs[len(runs)-1]), ph.Did(1)); err != nil {
+			if err := v.readLog(id, runs[len(runs)-1]); err != nil {
+				return err
+			}
+			if err := ph.Did(1); err != nil {
 				return err
 			}
 		}

@@ -89,7 +89,8 @@ func (f *problemDraft) firstRows() (out []problem.NamedRow) {
 func (g *checker) makeProblems(ctx context.Context) (map[uint64][]problem.Problem, error) {
 	var namesErr error
 	rows := func(f *problemDraft) problem.Rows {
-		namesErr = cmp.Or(namesErr, g.fetchSchema(ctx))
+		err := g.fetchSchema(ctx)
+		namesErr = cmp.Or(namesErr, err)
 		return clusterinfo.RowsOf(g.names, f.held(allDoubts...))
 	}
 	out := map[uint64][]problem.Problem{}

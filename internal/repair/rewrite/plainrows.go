@@ -1,8 +1,6 @@
 package rewrite
 
 import (
-	"cmp"
-
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -32,7 +30,10 @@ func (r *shardReader) handlePlainRows(limit int) (err error) {
 		}
 		return handled
 	})
-	return cmp.Or(err, r.countProgress(records))
+	if err != nil {
+		return err
+	}
+	return r.countProgress(records)
 }
 
 // handlePlainRow counts one row. It does nothing if the row is not plain.

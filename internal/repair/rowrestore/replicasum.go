@@ -113,7 +113,8 @@ func (h *replicaSum) readLog(r scan.Region, last uint64) error {
 
 func (h *replicaSum) addRecords(span keyrange.Span) (err error) {
 	for _, cf := range Families {
-		err = cmp.Or(err, h.each(cf, span, h.addRecord))
+		cfErr := h.each(cf, span, h.addRecord)
+		err = cmp.Or(err, cfErr)
 	}
 	return err
 }

@@ -32,7 +32,10 @@ func (h *Plan) diagnose(threads int, forMend bool) error {
 	// Only the rows that survey has not found sound can point into a bad blob file. That stays so
 	// in the later phases, because the raft logs give back plain values and no blob pointers.
 	h.blobRanges = h.uncheckedRanges(allData)
-	if err := cmp.Or(h.findCollectedBlobs(), h.findBadStates()); err != nil {
+	if err := h.findCollectedBlobs(); err != nil {
+		return err
+	}
+	if err := h.findBadStates(); err != nil {
 		return err
 	}
 	if forMend && h.Store.Titan == nil {
@@ -50,7 +53,10 @@ func (h *Plan) diagnose(threads int, forMend bool) error {
 // region records, the raft store, or the list of SSTs.
 func SeemsDamaged(s *scan.Store, threads int) (bool, error) {
 	h := &Plan{Store: s}
-	if err := cmp.Or(s.FindUnlisted(), h.findBadStates(), h.ReadRegions(threads)); err != nil {
+	// Each step runs despite an error: after damage, the caller still uses the store.
+	unlistedErr, statesErr, regionsErr := s.FindUnlisted(), h.findBadStates(),
+		h.ReadRegions(threads)
+	if err := cmp.Or(unlistedErr, statesErr, regionsErr); err != nil {
 		return false, err
 	}
 	const forMend = false

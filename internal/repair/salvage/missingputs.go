@@ -33,8 +33,8 @@ func addMissingPuts(s *scan.Store, r scan.Region, entries report.Indexes,
 	err = raftlog.Readable(s.Raft, r.ID, max(entries.First, first), entries.Last+1, s.Met,
 		func(e raftstate.Entry) (err error) {
 			for _, q := range requests(e) {
-				if slices.Contains(families, q.CF) {
-					err = cmp.Or(err, replayRequest(replayed, q))
+				if err == nil && slices.Contains(families, q.CF) {
+					err = replayRequest(replayed, q)
 				}
 			}
 			return err

@@ -7,8 +7,6 @@
 package salvage
 
 import (
-	"cmp"
-
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/txn"
@@ -202,7 +200,10 @@ func (h *Plan) cleanUp() error {
 	if err := h.dropUnusable(); err != nil {
 		return err
 	}
-	if err := cmp.Or(h.guessApplied(), h.dropStaleLocks()); err != nil {
+	if err := h.guessApplied(); err != nil {
+		return err
+	}
+	if err := h.dropStaleLocks(); err != nil {
 		return err
 	}
 	return h.dropRawIfAsked()
@@ -232,7 +233,10 @@ func (h *Plan) hasOnlyLeftovers(forMend bool) (bool, error) {
 // dropUnusable deletes from the view the records that TiKV still cannot use after restoreFromLogs.
 func (h *Plan) dropUnusable() error {
 	s := h.Store
-	if err := cmp.Or(h.delete(scan.CFRaft, h.badStates), s.ReadRegions()); err != nil {
+	if err := h.delete(scan.CFRaft, h.badStates); err != nil {
+		return err
+	}
+	if err := s.ReadRegions(); err != nil {
 		return err
 	}
 	if err := h.emptyBlobs(); err != nil {

@@ -68,7 +68,10 @@ func writeNewer(at *rpc.Local, ctx context.Context, q query, w io.Writer) error 
 	if err != nil {
 		return err // a complete stream would claim that the last row has no previous version
 	}
-	return cmp.Or(out.EndSpan(), out.Flush())
+	if err := out.EndSpan(); err != nil {
+		return err
+	}
+	return out.Flush()
 }
 
 // eachNewer calls fn for the versions of a query: by key, the newest first. span is their place in

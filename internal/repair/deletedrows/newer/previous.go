@@ -79,7 +79,10 @@ func (a rowsAtT) write(ctx context.Context, q previousQuery, w io.Writer) (err e
 			return err
 		}
 	}
-	return cmp.Or(errs.Interrupted(ctx), out.Flush())
+	if err := errs.Interrupted(ctx); err != nil {
+		return err
+	}
+	return out.Flush()
 }
 
 // findVersion returns the version that a probe finds, with its value; the zero Row if there is
