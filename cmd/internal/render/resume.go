@@ -31,6 +31,9 @@ func ResumePreview(steps []restart.Step) *term.Doc {
 			list.Item(term.Bullet, "%s", s.What)
 			addWarnings(list.Indent(), s.Warnings)
 		}
+	} else if slices.ContainsFunc(steps, restart.Step.Automatic) {
+		brief.Gap()
+		brief.Line("resume prepares PD itself; --verbose lists each step.")
 	}
 	return d
 }

@@ -54,3 +54,13 @@ func TestEndOfResumeKeepsLossAndRisks(t *testing.T) {
 		t.Errorf("an urgent step has no command:\n%s", out)
 	}
 }
+
+// The operator confirms the preview, so it must not look as if resume had no work.
+func TestPreviewOfResumeHasItsRoutineSteps(t *testing.T) {
+	out := ResumePreview([]restart.Step{{Kind: restart.KindStopClients, What: "Stop the clients"},
+		{What: "Stop the schedulers", Requests: make([]pdstate.Request, 1)}}).Text(term.Format{})
+	if !strings.Contains(out, "1. Stop the clients") || !strings.Contains(out, "prepares PD") ||
+		strings.Contains(out, "schedulers") {
+		t.Error(out)
+	}
+}
