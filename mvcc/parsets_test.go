@@ -77,9 +77,9 @@ func TestParseTS(t *testing.T) {
 		"yesterday":            "neither",
 		"2026-02-03T04:05:06": "has no zone: add Z for UTC or an offset, as in " +
 			"2026-02-03T04:05:06+hh:mm",
-		"2026-02-03 04:05:06.789":        "as in 2026-02-03T04:05:06.789+hh:mm",
-		"2026-02-03":                     "no time of day: write 2026-02-03Thh:mm:ss+hh:mm",
-		"2026-02-03 -08:00":              "neither",
+		"2026-02-03 04:05:06.789": "as in 2026-02-03T04:05:06.789+hh:mm",
+		"2026-02-03":              "no time of day: write 2026-02-03Thh:mm:ss+hh:mm",
+		"2026-02-03 -08:00":       "neither",
 		"2026年 11月 21日 星期六 13:04:00 CST": "the zone CST",
 		"2026年11月21日 下午 01:04:00 UTC":    "neither",
 		"cluster_id=7722850165164626578": "neither",

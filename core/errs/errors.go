@@ -171,8 +171,7 @@ func IO(op, path string, err error) error {
 	if err == nil {
 		return nil
 	}
-	var e *Error
-	if errors.As(err, &e) {
+	if _, ok := errors.AsType[*Error](err); ok {
 		return err
 	}
 	out := &Error{Class: ErrIO, Op: op, Path: path, Err: err}

@@ -137,8 +137,7 @@ func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
 		beforeCommit: d.keepDeletedRows,
 		keepsRows:    d.reliesOnUndoFiles,
 		atOnce:       d.storesAtOnce(),
-		isSilent:     o.Silent != nil,
-		Options:      agent.Options{Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}}
+		isSilent:     o.Silent != nil, Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}
 	if o.Confirm != nil {
 		run.Confirm = func() (bool, error) { return o.Confirm(d.overview) }
 	}

@@ -71,8 +71,7 @@ func (c *Course) Take(e raftstate.Entry) error {
 	}
 	// Without an admin command, the entry is the conf change by which raft leaves a joint
 	// configuration.
-	change := regionChange{RegionStep: replicastate.RegionStep{Index: e.Index,
-		Type: raftstate.AdminChangePeerV2}}
+	change := regionChange{Index: e.Index, Type: raftstate.AdminChangePeerV2}
 	if cmd.Admin != nil {
 		change.Type = cmd.Admin.Type
 	}

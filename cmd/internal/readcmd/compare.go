@@ -43,7 +43,7 @@ func (a *App) compareCmd() *cobra.Command {
 		}
 		o.Threads, o.Now = a.Threads, a.Now()
 		// Open the replicas as they are, without their unapplied entries.
-		how := datadir.OpenMode{Options: cluster.Options{Applied: true}}
+		how := datadir.OpenMode{Applied: true}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
 			found, err := a.findPD(cmd.Context(), storesOf(c, args), pd)
 			if err != nil {

@@ -122,7 +122,7 @@ var quorumTexts = map[describe.QuorumState]string{
 func groupByQuorum(rows []replica) (groups []quorumGroup) {
 	for _, state := range []describe.QuorumState{describe.QuorumNo, describe.QuorumUnknown,
 		describe.QuorumAfterStart, describe.QuorumYes} {
-		g := quorumGroup{Quorum: describe.Quorum{State: state}}
+		g := quorumGroup{State: state}
 		for _, r := range rows {
 			if q := r.Quorum; q != nil && q.State == state {
 				g.regions = append(g.regions, r.RegionID)

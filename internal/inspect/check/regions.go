@@ -141,7 +141,7 @@ func spansOf(live []scan.Region) (out []checkSpan, absent []scan.Region) {
 	at := []byte{'z'}
 	outside := func(upTo []byte) {
 		if bytes.Compare(at, upTo) < 0 {
-			out = append(out, checkSpan{Span: scan.Span{Start: at, End: upTo}})
+			out = append(out, checkSpan{Start: at, End: upTo})
 		}
 	}
 	for _, r := range live {

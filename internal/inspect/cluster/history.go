@@ -269,7 +269,7 @@ func (l *Local) countVersions(ctx context.Context, q HistoryQuery) (Counts, erro
 		track := tracks[i]
 		count := func(r *Row) error {
 			key := humanize.Hex(r.Key)
-			b := Bucket{Writes: Writes{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}}
+			b := Bucket{Puts: 1, Bytes: int64(len(r.Key) + len(r.Value))}
 			if r.Deleted {
 				b.Puts, b.Deletes, b.FirstDelete = 0, 1, &FirstDelete{r.CommitTS, key}
 			}

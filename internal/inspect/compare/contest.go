@@ -142,10 +142,8 @@ func (b *keyVersions) onlyRow() keyrange.Span {
 // noteUnconfirmed adds the disputed record to the possible losses of the region. If their list is
 // full, its last element grows.
 func (t *regionDiff) noteUnconfirmed(b *keyVersions) {
-	loss := plan.LossRange{Span: b.onlyRow(),
-		MissingWrites: plan.MissingWrites{Fate: plan.FatePossible,
-			Cause: replicastate.LossUnconfirmed,
-			Rows:  1}}
+	loss := plan.LossRange{Span: b.onlyRow(), Fate: plan.FatePossible,
+		Cause: replicastate.LossUnconfirmed, Rows: 1}
 	if !b.dispute.aboutLock && b.ts != 0 { // a lock and a raw pair have no time of commit
 		loss.Since, loss.Until = b.ts-1, b.ts
 	}

@@ -15,8 +15,8 @@ func differenceOf(g *Region, dirs []string) plan.Difference {
 	d := plan.Difference{NoMajority: g.NoMajority, Rivals: g.Rivals, Unsplit: g.Unsplit,
 		Disputed: keyrange.Union(g.Disputed), Unconfirmed: g.Unconfirmed,
 		Faults: map[uint64]plan.ReplicaFault{},
-		Replicas: problem.Replicas{Region: g.RegionID, Stores: slices.Clone(g.StoreIDs),
-			Record: g.Record, Keys: g.Keys, Dirs: dirs}}
+		Region: g.RegionID, Stores: slices.Clone(g.StoreIDs),
+		Record: g.Record, Keys: g.Keys, Dirs: dirs}
 	// d.Stores names all compared replicas. So add those at an earlier log index (Apart), unless
 	// their rows were not compared at all (NoData).
 	for _, p := range g.Apart {

@@ -46,7 +46,7 @@ func ExamineStores(ctx context.Context, stores []rpc.Client, o Options) (r *Exam
 // entries (cluster.Options.Applied). The caller need not set o.Schema.
 func Examine(ctx context.Context, c *cluster.Cluster, o Options) (_ *Examination,
 	err error) {
-	r := &Examination{members: c.Members, Examination: plan.Examination{At: o.At}}
+	r := &Examination{members: c.Members, At: o.At}
 	if hasDuplicateStore(c.Members) {
 		return r, nil // Examination.Regions reports this problem
 	}

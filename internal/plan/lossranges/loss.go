@@ -134,8 +134,7 @@ func (c *Catalog) OfCluster(found []Finding) *plan.Losses {
 	l := c.Of(found)
 	var all []plan.LossRange
 	complete := func(start, end []byte) {
-		all = append(all, plan.LossRange{Span: keyrange.Span{Start: start, End: end},
-			MissingWrites: plan.MissingWrites{Fate: plan.FateComplete}})
+		all = append(all, plan.LossRange{Start: start, End: end, Fate: plan.FateComplete})
 	}
 	var at []byte
 	for _, r := range l.Ranges {
@@ -475,8 +474,7 @@ func (c *Catalog) countIndexEntries(t *plan.TableFate, ranges []plan.LossRange) 
 // OfDamage returns the finding for keys that a damaged file had. They are lost if the damage is
 // Certain, and otherwise possibly lost.
 func OfDamage(d replicastate.Damage) Finding {
-	f := Finding{Span: d.Span, MissingWrites: plan.MissingWrites{Fate: plan.FatePossible,
-		Cause: d.Cause}}
+	f := Finding{Span: d.Span, Fate: plan.FatePossible, Cause: d.Cause}
 	if d.Certain {
 		f.Fate, f.Rows, f.Shared = plan.FateLost, d.Rows, d.Shared
 	}

@@ -106,8 +106,7 @@ func (g *Logged) Commit(region uint64, key []byte, start, commit mvcc.TS, applie
 	}
 	t := g.txns[start]
 	if t == nil {
-		t = &LoggedTxn{LoggedTxn: report.LoggedTxn{StartTS: start, CommitTS: commit,
-			LogBegins: g.begins}}
+		t = &LoggedTxn{StartTS: start, CommitTS: commit, LogBegins: g.begins}
 		g.txns[start] = t
 		if applied {
 			t.Applied, _, _ = mvcc.DecodeBytes(key)

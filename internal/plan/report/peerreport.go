@@ -135,8 +135,7 @@ func (p *PeerReport) Damages() (out []replicastate.Damage) {
 		return p.Damage
 	case len(p.GapKeys) == 0:
 		entireRange := keyrange.Span{Start: p.Region.StartKey, End: p.Region.EndKey}
-		return []replicastate.Damage{{Gap: replicastate.Gap{Span: entireRange},
-			Cause: replicastate.LossGaps}}
+		return []replicastate.Damage{{Span: entireRange, Cause: replicastate.LossGaps}}
 	}
 	for _, g := range p.GapKeys {
 		out = append(out, replicastate.Damage{Gap: g, Cause: replicastate.LossGaps})

@@ -64,7 +64,7 @@ func (r *repairedRow) jobs(reader *tidb.Jobs) (jobs []report.Job, _ error) {
 		}
 		switch {
 		case job != nil && !open:
-			jobs = append(jobs, report.Job{Job: *job, Period: report.Period{Begin: v.commit}})
+			jobs = append(jobs, report.Job{Job: *job, Begin: v.commit})
 		case job == nil && open:
 			jobs[len(jobs)-1].End = v.commit
 		}

@@ -36,8 +36,7 @@ func Stopped(fs fsys.FS, dir, command string, begun bool, err error) error {
 	}
 	progress.Unwind(fs) // lets an interrupted run read the fence below
 	class := errs.ErrIO
-	var e *errs.Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*errs.Error](err); ok {
 		class = e.Class
 	} else if !isOSError(err) {
 		class = nil // interrupted, or a bug: its own class is right

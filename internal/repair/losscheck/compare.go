@@ -162,7 +162,7 @@ func (t *tally) addLock(key rowKey, lock report.RowLock) {
 }
 
 func oneRow(k rowKey, newest mvcc.TS) missingRows {
-	return missingRows{RowCount: report.RowCount{Rows: 1, Newest: newest},
+	return missingRows{Rows: 1, Newest: newest,
 		keys:  keyrange.Span{Start: k.key, End: append(slices.Clip(k.key), 0)},
 		first: []rowKey{k}}
 }

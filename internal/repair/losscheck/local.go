@@ -273,7 +273,7 @@ func (d *digester) addRange(index int, r *reader) {
 func (d *digester) addErased(index int, e Erased) {
 	for _, h := range e.ByEmptyRegion {
 		d.out = append(d.out, report.RowDigest{Range: index, Span: h.Span, Table: h.Table,
-			RowCounts: report.RowCounts{Lost: report.RowCount{Rows: h.Rows, Newest: h.Last}}})
+			Lost: report.RowCount{Rows: h.Rows, Newest: h.Last}})
 	}
 	d.current, d.raw = report.RowDigest{Range: index}, false
 	d.divide(func(yield func(*rowWalk) bool) {
@@ -318,7 +318,7 @@ func (d *digester) add(row *rowWalk) {
 	// After the key, a tag byte begins each element: 1 to 4 a version, 'L' a lock, and 0 the end.
 	b := append(binary.AppendUvarint(d.buf[:0], uint64(len(row.Key))), row.Key...)
 	// The judgement has no other rows, as if no other replica had a record of this key.
-	j := judgement{rowRule: rowRule{raw: d.raw, safePoint: d.safePoint}, key: row.Key}
+	j := judgement{raw: d.raw, safePoint: d.safePoint, key: row.Key}
 	for v := range row.remaining {
 		j.add(v)
 		if len(b) > hashedAtOnce {
@@ -385,8 +385,7 @@ func Held(ctx context.Context, s *scan.Store, spans ...keyrange.Span) (out []rep
 			for row := range r.rows(span) {
 				table := spaces.of(row.Key, raw).table
 				if len(out) == firstOfSpan || out[len(out)-1].Table != table {
-					out = append(out, report.Held{Table: table,
-						Span: keyrange.Span{Start: bytes.Clone(row.Key)}})
+					out = append(out, report.Held{Table: table, Start: bytes.Clone(row.Key)})
 				}
 				h := &out[len(out)-1]
 				h.End = append(append(h.End[:0], row.Key...), 0) // the next possible key

@@ -93,7 +93,7 @@ func Edit(ctx context.Context, store rpc.Client, o Options) (*agent.Result, erro
 	// loses its link closes its store itself.
 	defer askClose.Try(context.Background(), append(slices.Clone(o.Sources), store), rpc.Empty{})
 	runOptions := repair.Options{Confirm: o.Confirm,
-		Options: agent.Options{Command: string(o.Command), DryRun: o.DryRun, Say: o.Say}}
+		Command: string(o.Command), DryRun: o.DryRun, Say: o.Say}
 	// repair.One shows, confirms and writes the change. The function below only plans it: it opens
 	// the store, sends it the log entries that it wants from the sources, and asks for its plan.
 	return repair.One(ctx, store, o.Others, runOptions, o.Preview,

@@ -47,8 +47,7 @@ type Effect struct {
 // NewEffect returns an effect that changes nothing.
 func NewEffect() *Effect {
 	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{},
-		DeletedValues: DeletedValues{ValueSSTs: map[uint64]uint64{},
-			ValueBlobs: map[uint64]uint64{}},
+		ValueSSTs: map[uint64]uint64{}, ValueBlobs: map[uint64]uint64{},
 		ExistedAt: func(mvcc.TS, []byte) (bool, bool) { return false, false }}
 }
 

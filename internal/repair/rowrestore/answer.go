@@ -33,8 +33,7 @@ func Sums(s *scan.Store, q report.SumsQuery) (out report.RowSums, err error) {
 			if len(have) == rowsPerSum {
 				border := x.key[1:] // without the prefix of data keys
 				out.Sums = append(out.Sums, report.RowSum{
-					Span: keyrange.Span{Start: span.Start, End: border},
-					Sum:  sumOf(have, q.Resolved)})
+					Start: span.Start, End: border, Sum: sumOf(have, q.Resolved)})
 				span.Start, have = border, nil
 			}
 			have, out.Runs = append(have, x), x.appendRuns(out.Runs, q.Resolved)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 // FindBrokenIn searches the database keys [lower, upper) for versions whose value is lost, and for
@@ -22,7 +21,7 @@ func (h *Plan) FindBrokenIn(lower, upper []byte) error {
 			h.broken = append(h.broken, b)
 		}
 	}
-	keys := keyRange{Span: scan.Span{Start: lower, End: upper}}
+	keys := keyRange{Start: lower, End: upper}
 	if err := h.findLostValues(keys, add); err != nil {
 		return err
 	}

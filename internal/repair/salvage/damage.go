@@ -25,11 +25,10 @@ import (
 // after restoreFromLogs has restored records, and FindBroken has looked for missing values.
 func (h *Plan) Damage(r scan.Region) (out []replicastate.Damage) {
 	region, db := r.State.Region, h.Store.DB
-	all := replicastate.Gap{Span: keyrange.Span{Start: region.StartKey, End: region.EndKey}}
+	all := replicastate.Gap{Start: region.StartKey, End: region.EndKey}
 	// The lost part of a write-ahead log can have had any key of the region.
 	if h.walOf(r) == walLost {
-		out = append(out, replicastate.Damage{Gap: replicastate.Gap{Span: all.Span,
-			CF: h.onlyCFLostInWAL(r)},
+		out = append(out, replicastate.Damage{Span: all.Span, CF: h.onlyCFLostInWAL(r),
 			Cause: replicastate.LossWAL})
 	}
 	// The region state or the apply state may be lost. Then nothing tells which log entries the
@@ -46,8 +45,7 @@ func (h *Plan) Damage(r scan.Region) (out []replicastate.Damage) {
 	// A value of RawKV has no write record, so FindBroken cannot notice its loss.
 	if lost, ok := h.lostBlobs[r.ID]; ok && h.mayBeRaw(lost) {
 		if in, ok := lost.Cut(region.StartKey, region.EndKey); ok {
-			out = append(out, replicastate.Damage{Gap: replicastate.Gap{Span: in},
-				Cause: replicastate.LossSST})
+			out = append(out, replicastate.Damage{Span: in, Cause: replicastate.LossSST})
 		}
 	}
 	return condense(append(out, h.brokenRows(r)...))

@@ -85,14 +85,14 @@ func rangesOf(keys []string) (out []keyRange, err error) {
 		}
 		// The key of a lock is the encoded user key, with which all versions of the row begin.
 		// Raising its last byte gives a bound after them.
-		row := keyRange{Span: scan.Span{Start: mvcc.LockKey(key), End: mvcc.LockKey(key)}}
+		row := keyRange{Start: mvcc.LockKey(key), End: mvcc.LockKey(key)}
 		row.End[len(row.End)-1]++ // no overflow: an encoded key never ends with 0xFF
 		out = append(out, row)
 		// A database key may be given with or without its leading 'z'.
 		for _, db := range [][]byte{key, append([]byte{mvcc.DataPrefix}, key...)} {
 			if len(db) > 0 && db[0] == mvcc.DataPrefix {
 				next := append(bytes.Clone(db), 0)
-				out = append(out, keyRange{Span: scan.Span{Start: db, End: next}, single: true})
+				out = append(out, keyRange{Start: db, End: next, single: true})
 			}
 		}
 	}

@@ -55,7 +55,7 @@ func (s *Session) connectRelay(ctx context.Context) (*Session, error) {
 	o, flags := s.options, s.route.SSHFlags
 	o.Note, o.Trace = nil, nil // these hooks are for the sessions of stores
 	key := strings.Join(append(flags, s.Login()), "\n")
-	relay := &Session{Address: Address{User: s.User, Host: s.Host}, options: o, route: s.route}
+	relay := &Session{User: s.User, Host: s.Host, options: o, route: s.route}
 	known, _ := s.options.Logins.all.LoadOrStore(key, &sharedLogin{Session: relay})
 	l := known.(*sharedLogin)
 	l.once.Do(func() {

@@ -129,7 +129,7 @@ type Facts struct {
 
 // Decide returns the choices. The last one is the advice.
 func Decide(f Facts, dryRun func(RecoverFlags) DryRun) []Choice {
-	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: f.Plain}
+	keep := Choice{Kind: KeepAll, DryRun: f.Plain}
 	if keep.Plan == nil {
 		return []Choice{keep}
 	}
@@ -153,13 +153,12 @@ func Decide(f Facts, dryRun func(RecoverFlags) DryRun) []Choice {
 // no region is in doubt otherwise, the command gets --to-ts consistent. That flag then rewinds only
 // such snapshots, however late the operator pastes it.
 func DecideBySurvey(unknown DryRun, survey *plan.Plan, mayBeUnsynced bool) []Choice {
-	keep := Choice{RecoverFlags: RecoverFlags{Kind: KeepAll}, DryRun: unknown}
+	keep := Choice{Kind: KeepAll, DryRun: unknown}
 	if survey == nil {
 		return []Choice{keep}
 	}
 	if v := survey.Verdict(); mayBeUnsynced && v != nil && v.Outage == nil {
-		return []Choice{{RecoverFlags: RecoverFlags{Kind: Consistent}, DryRun: unknown,
-			basis: v}}
+		return []Choice{{Kind: Consistent, DryRun: unknown, basis: v}}
 	}
 	return weigh(keep, survey, func(RecoverFlags) DryRun { return unknown })
 }

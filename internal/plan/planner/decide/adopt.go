@@ -79,12 +79,10 @@ func (cp *changePlanner) findOrphans(x AssignedRange) (out []orphans, answered b
 	// Cover the entire hole. A new part begins where the next run is on another store.
 	for _, r := range taken {
 		if n := len(out); n == 0 {
-			out = append(out, orphans{Span: keyrange.Span{Start: x.Start, End: x.End},
-				store: r.store})
+			out = append(out, orphans{Start: x.Start, End: x.End, store: r.store})
 		} else if out[n-1].store != r.store {
 			out[n-1].End = r.Start
-			out = append(out, orphans{Span: keyrange.Span{Start: r.Start, End: x.End},
-				store: r.store})
+			out = append(out, orphans{Start: r.Start, End: x.End, store: r.store})
 		}
 		last := &out[len(out)-1]
 		last.rows = append(last.rows, r.Held)

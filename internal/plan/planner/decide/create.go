@@ -60,8 +60,7 @@ func (cp *changePlanner) fillHole(at int) {
 	parts, answered := cp.findOrphans(hole)
 	cp.effects.adopted[string(hole.Start)] = parts
 	if len(parts) == 0 {
-		parts = []orphans{{Span: keyrange.Span{Start: hole.Start, End: hole.End},
-			store: cp.storeFor(at)}}
+		parts = []orphans{{Start: hole.Start, End: hole.End, store: cp.storeFor(at)}}
 	}
 	for _, part := range parts {
 		for _, p := range cp.peersInTheWay(part.store, AssignedRange{Start: part.Start,

@@ -37,8 +37,7 @@ func (n *Diagnostics) AddProblem(p problem.Problem) { n.Problems = append(n.Prob
 
 // Lose adds a finding that some keys lack, or may lack, writes of any age.
 func (n *Diagnostics) Lose(in keyrange.Span, fate plan.Fate, cause replicastate.LossCause) {
-	n.Losses = append(n.Losses, lossranges.Finding{Span: in,
-		MissingWrites: plan.MissingWrites{Fate: fate, Cause: cause}})
+	n.Losses = append(n.Losses, lossranges.Finding{Span: in, Fate: fate, Cause: cause})
 }
 
 // loseRows adds the rows that a store has counted, and that the result lacks.
@@ -46,7 +45,7 @@ func (n *Diagnostics) loseRows(rows []report.Held, cause replicastate.LossCause)
 	for _, h := range rows {
 		if h.Rows > 0 {
 			n.Losses = append(n.Losses, lossranges.Finding{Span: h.Span,
-				MissingWrites: plan.MissingWrites{Fate: plan.FateLost, Cause: cause, Rows: h.Rows}})
+				Fate: plan.FateLost, Cause: cause, Rows: h.Rows})
 		}
 	}
 }

@@ -188,7 +188,7 @@ func (in *Input) isNamedByHand(p *report.PeerReport) bool {
 
 // rangeOf describes a region's range.
 func (in *Input) rangeOf(r raftstate.Region) plan.Range {
-	return plan.Range{Span: keyrange.Span{Start: r.StartKey, End: r.EndKey},
+	return plan.Range{Start: r.StartKey, End: r.EndKey,
 		StartText: humanize.Key(r.StartKey, in.Layout.Keyspaces),
 		EndText:   humanize.Key(r.EndKey, in.Layout.Keyspaces)}
 }

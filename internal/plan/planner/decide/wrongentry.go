@@ -111,7 +111,7 @@ func (c *recordCheck) markDisputeLosers(d *dispute) {
 
 func (d *dispute) problem(in report.Input) problem.Problem {
 	p := &problem.NoMajority{Entry: d.index, Kept: d.right.StoreID,
-		Replicas: problem.Replicas{Region: d.right.RegionID, Stores: []uint64{d.right.StoreID}}}
+		Region: d.right.RegionID, Stores: []uint64{d.right.StoreID}}
 	for _, o := range d.wrong {
 		p.Stores = append(p.Stores, o.StoreID)
 	}

@@ -335,9 +335,8 @@ func (c *counterCheck) loseDefinitions(above replicastate.Edges) {
 	for _, id := range slices.Sorted(maps.Keys(lost)) {
 		c.notes.Losses = append(c.notes.Losses,
 			lossranges.Finding{Span: keyrange.TableSpan(id),
-				Naming: loss.NameOf(c.Reports.Tables, id),
-				MissingWrites: plan.MissingWrites{Fate: plan.FateLost,
-					Cause: replicastate.LossDefinition}})
+				Naming: loss.NameOf(c.Reports.Tables, id), Fate: plan.FateLost,
+				Cause: replicastate.LossDefinition})
 	}
 }
 

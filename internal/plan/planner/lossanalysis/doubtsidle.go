@@ -7,7 +7,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
-	"github.com/tikv-repair/tikv-repair/internal/plan/lossranges"
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner/decide"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -35,8 +34,7 @@ func (df *doubtFinder) addByTable(x *decide.AssignedRange, missing plan.MissingW
 		lacksKnownWrite := df.TableLacksWrite[decide.RangeTable{Assigned: x, Table: table}] ||
 			df.counterLags[x] != 0 && df.SchemaIn(part.Start, part.End)
 		d := &doubt{
-			Finding:         lossranges.Finding{Span: part, MissingWrites: missing},
-			assigned:        x,
+			Span: part, MissingWrites: missing, assigned: x,
 			table:           table,
 			importing:       activity.Importing || writes.Importing,
 			hasRecentWrites: anyMayBeActive || active || lacksKnownWrite,

@@ -63,10 +63,9 @@ func (la *Analysis) stateLosses() *plan.Losses {
 			fate = plan.FatePossible
 		}
 		la.notes.Losses = append(la.notes.Losses, lossranges.Finding{
-			Span: keyrange.Span{Start: key, End: append(slices.Clip(key), 0)},
-			MissingWrites: plan.MissingWrites{Fate: fate, Cause: replicastate.LossPartialTxn,
-				Rows:  1,
-				Since: t.CommitTS - 1, Until: t.CommitTS}})
+			Start: key, End: append(slices.Clip(key), 0),
+			Fate: fate, Cause: replicastate.LossPartialTxn, Rows: 1,
+			Since: t.CommitTS - 1, Until: t.CommitTS})
 	}
 	catalog := la.Catalog()
 	catalog.OtherData = la.findOtherData(doubts)

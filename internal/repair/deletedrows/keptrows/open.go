@@ -193,8 +193,8 @@ func (r *reader) addLevel(cf string, level int, files []*manifest.FileMeta,
 		if !isKnown {
 			newest = mvcc.MaxTS
 		}
-		unkept = append(unkept, newer.UnkeptSST{Newest: newest, Span: cluster.Span{
-			Start: f.Smallest.User, End: append(bytes.Clone(f.Largest.User), 0)}})
+		unkept = append(unkept, newer.UnkeptSST{Newest: newest,
+			Start: f.Smallest.User, End: append(bytes.Clone(f.Largest.User), 0)})
 	}
 	switch {
 	case cf != scan.CFWrite || unkept == nil:
