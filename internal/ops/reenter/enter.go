@@ -168,7 +168,7 @@ type enterer struct {
 	selection *selection.Selection
 	file      *file
 
-	// readFile sets these. The start_ts of each row is from firstStart to lastStart.
+	// readFile sets these. The start_ts of each row of the users is from firstStart to lastStart.
 	index                 *index
 	effects               effects
 	ddl                   []*DDL

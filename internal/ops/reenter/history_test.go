@@ -246,6 +246,7 @@ func TestServerThatStillHasTheTransactions(t *testing.T) {
 	h := newBank(30)
 	h.lines = slices.DeleteFunc(h.lines,
 		func(l map[string]any) bool { return l["table"] == "shop.orders" })
+	h.put(40, "mysql.stats_meta", 1, intRow("table_id", 1))
 	o := s.allOptions(h)
 	o.Amounts = []string{"shop.accounts.balance"}
 	const setTo = "UPDATE accounts SET balance = 1000 + IF(id = 1, -%d, %[1]d), " +
@@ -257,6 +258,12 @@ func TestServerThatStillHasTheTransactions(t *testing.T) {
 		s.want("SELECT MIN(balance) FROM accounts; SHOW DATABASES LIKE 'tikv%'",
 			fmt.Sprint(1000-has, ".00"))
 	}
+	// A transaction of another file, in the period of only TiDB's own rows, is no earlier run.
+	other := new(history)
+	other.put(35, "shop.orders", 1, intRow("id", 1, "weight", 1))
+	s.enter(s.allOptions(other), 1, 0, 0)
+	_, err := Enter(t.Context(), o)
+	wantError(t, err, "entered twice")
 	o.Force = []string{notRewound}
 	s.enter(o, 30, 0, 0)
 }

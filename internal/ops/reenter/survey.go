@@ -63,8 +63,11 @@ func (e *enterer) readFile() error {
 		if l.kind == mvcc.KeyMeta || history.isCopy(l) {
 			return nil
 		}
-		e.firstStart, e.lastStart = min(e.firstStart, l.start), max(e.lastStart, l.start)
-		return e.index.add(newEntry(l, at, e.effects.numberOf(l), newest))
+		effect := e.effects.numberOf(l)
+		if e.effects.list[effect].hasRow() {
+			e.firstStart, e.lastStart = min(e.firstStart, l.start), max(e.lastStart, l.start)
+		}
+		return e.index.add(newEntry(l, at, effect, newest))
 	})
 	if err != nil {
 		return err
