@@ -40,9 +40,9 @@ func (t *Table) where(head string, c Change, holds string) Statement {
 	return s
 }
 
-// Delete deletes c.From, if the compared columns still have its values.
-func (t *Table) Delete(c Change, compared []int) Statement {
-	return t.where("DELETE FROM "+t.Source(c.Key)+" WHERE ", c, t.Holds(c.From, compared))
+// Delete deletes c.From, if a result of Holds is true for it.
+func (t *Table) Delete(c Change, holds string) Statement {
+	return t.where("DELETE FROM "+t.Source(c.Key)+" WHERE ", c, holds)
 }
 
 // Assignment gives a column a value, which can be a tidb.Expression.

@@ -157,6 +157,19 @@ func (t *Table) Holds(r Row, columns []int) string {
 	return b.String()
 }
 
+// HoldDefaults is Holds for columns that must have their defaults.
+func HoldDefaults(columns []*tidb.Column) string {
+	var b strings.Builder
+	for _, c := range columns {
+		format := " AND %s<=>DEFAULT(%[1]s)"
+		if c.IsText() { // a collation takes 'Ann' for 'ann'
+			format = " AND BINARY %s<=>BINARY DEFAULT(%[1]s)"
+		}
+		fmt.Fprintf(&b, format, tidb.Quote(string(c.Name)))
+	}
+	return b.String()
+}
+
 // Equals returns the condition that a column has exactly the value of a row.
 //
 // Outside of the SameCluster, JSON must only mean the same: TiCDC writes 7 for 7.0, and a string

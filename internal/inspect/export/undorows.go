@@ -20,10 +20,10 @@ func deleteRow(x *tableUndo, c change) []rowsql.Statement {
 		return nil
 	}
 	if !c.To.Exists() {
-		return []rowsql.Statement{x.Delete(c.Change, x.compared)}
+		return []rowsql.Statement{x.Delete(c.Change, x.Holds(c.From, x.compared))}
 	}
 	// The INSERT would lose the values that the application has written to a new column.
-	stmt := x.Delete(c.Change, slices.Concat(x.compared, x.added))
+	stmt := x.Delete(c.Change, x.Holds(c.From, slices.Concat(x.compared, x.added)))
 	// Count the moved rows that the DELETE really finds, for writeMovedCheck.
 	stmt.Tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
 	return []rowsql.Statement{stmt}

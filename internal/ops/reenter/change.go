@@ -24,6 +24,8 @@ type change struct {
 	// changed are the columns that an update writes. Of these, the compared ones must still have
 	// their previous values.
 	changed, compared []int
+	// untouched are columns that the file does not have, and that must still have their defaults.
+	untouched []*tidb.Column
 }
 
 // readChange returns the change of a line; nil if it changes nothing.
@@ -58,7 +60,7 @@ func (e *enterer) readChange(l *line, at *entry) (*change, error) {
 func (c *change) isUpdate() bool { return c.From.Exists() && c.To.Exists() }
 
 // canMove tells whether an update may have to become a delete and an insert.
-func (c *change) canMove() bool { return c.form.lacks == "" && c.form.TouchesUnique(c.changed) }
+func (c *change) canMove() bool { return c.form.added == nil && c.form.TouchesUnique(c.changed) }
 
 // comparedInDelete returns the columns that must be unchanged if the row is deleted.
 func (c *change) comparedInDelete() []int {
@@ -78,7 +80,8 @@ func (c *change) addTo(r *request, step rowsql.Step) {
 	f := c.form
 	switch step {
 	case rowsql.Deleting:
-		r.add(f, f.Delete(c.Change, c.comparedInDelete()), c.From, nil)
+		holds := f.Holds(c.From, c.comparedInDelete()) + rowsql.HoldDefaults(c.untouched)
+		r.add(f, f.Delete(c.Change, holds), c.From, nil)
 	case rowsql.Updating:
 		r.add(f, c.update(), c.To, c.changed)
 	case rowsql.Inserting:
@@ -148,6 +151,9 @@ func (c *change) explain(s *session, t *transaction, step rowsql.Step,
 	switch {
 	case !exists:
 		conflict.Reason = "the row is missing"
+	case columns == nil && c.untouched != nil:
+		conflict.Reason = "the row may get a new key, and would lose its value in a new column, " +
+			"such as " + string(c.untouched[0].Name)
 	case columns == nil:
 		conflict.Reason = "the row has changed since"
 	default:

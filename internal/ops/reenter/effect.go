@@ -143,6 +143,11 @@ type transaction struct {
 	isOverwritten bool
 }
 
+func (t *transaction) insertsInto(table string) bool {
+	return slices.ContainsFunc(t.effects,
+		func(e *effect) bool { return e.table == table && e.verb == inserts })
+}
+
 type tableRows struct {
 	table string
 	rows  int64

@@ -19,8 +19,8 @@ type form struct {
 	*rowsql.Table
 	of      *table
 	decoder *tidb.Rows
-	// lacks is a column that only the server has; "" if there is none.
-	lacks string
+	// added are the columns that only the server has.
+	added []*tidb.Column
 
 	// uniques are the unique keys, and computed are the inputs of those whose values only the
 	// server can compute.
@@ -56,7 +56,7 @@ func (c *catalog) findForm(t *table, row gjson.Result) (*form, error) {
 	}
 	for _, column := range tidb.NewRows(t.info).Columns {
 		if !slices.Contains(f.Columns, column) {
-			f.lacks = string(column.Name)
+			f.added = append(f.added, column)
 		}
 	}
 	f.findKeys(c.foreignKeys)

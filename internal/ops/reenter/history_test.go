@@ -337,3 +337,21 @@ func TestRowsOfSeveralKeyspacesAreRefused(t *testing.T) {
 	_, err := Enter(t.Context(), o)
 	wantError(t, err, "several keyspaces")
 }
+
+// A row with a new clustered key is a delete and an insert, which have no column of a later DDL.
+func TestNewKeyLosesNoValueOfANewColumn(t *testing.T) {
+	s := startServer(t, "CREATE TABLE t (id INT PRIMARY KEY, note VARCHAR(9) DEFAULT 'none'); "+
+		"INSERT INTO t VALUES (1, 'none'), (2, 'NONE'), (3, 'newer')")
+	h := new(history)
+	for id := 1; id <= 3; id++ {
+		h.atT("shop.t", id, intRow("id", id))
+		h.put(id, "shop.t", id, nil)
+		if id < 3 {
+			h.put(id, "shop.t", id+10, intRow("id", id+10))
+		}
+	}
+	if r := s.enter(s.allOptions(h), 2, 0, 1); !strings.Contains(r.Conflicts[0].Reason, "note") {
+		t.Error(r.Conflicts)
+	}
+	s.want("SELECT * FROM t", "2 NONE 11 none")
+}

@@ -83,8 +83,8 @@ func (t *sinkTable) decode(l *line) (rowsql.Change, error) {
 		return c, err
 	}
 	t.form = f
-	if f.lacks != "" {
-		return c, mismatchf("only the sink has the column %s of %s", f.lacks, t.name)
+	if f.added != nil {
+		return c, mismatchf("only the sink has the column %s of %s", f.added[0].Name, t.name)
 	}
 	return c, nil
 }
@@ -137,7 +137,7 @@ func (t *sinkTable) deleteVersions(batch []version) (err error) {
 	r, position := newRequest(t.reverter.catalog.session), 0 // in rows
 	for _, v := range batch {
 		if v.Exists() && slices.Contains(matches, position) {
-			r.add(t.form, t.form.Delete(rowsql.Change{From: v.Row}, nil), v.Row, nil)
+			r.add(t.form, t.form.Delete(rowsql.Change{From: v.Row}, ""), v.Row, nil)
 			t.isMatched = true
 		}
 		if v.Exists() {
