@@ -96,7 +96,7 @@ func saveRowsLater(t *testing.T, tikv string) {
 	}
 
 	rewrite(6)
-	c.reconnect()
+	c.bank = &clients{Client: c.connect(), stop: func() {}, acked: c.bank.ledger()}
 	safePoint := c.askForGC()
 	if (safePoint == to) != isEncrypted {
 		t.Errorf("PD lets GC advance to %d, and T is %d", safePoint, to)
