@@ -72,8 +72,10 @@ func (s *site) runRewind(line string) (p withDataLoss) {
 }
 
 // dumpRows returns the newest values by key, both in hex, without index entries.
-func (s *site) dumpRows() map[string]string {
-	out, _ := s.run(0, fmt.Sprint("dump --at ", mvcc.MaxTS), s.dirs...)
+func (s *site) dumpRows() map[string]string { return s.dumpRowsAt(mvcc.MaxTS) }
+
+func (s *site) dumpRowsAt(at mvcc.TS) map[string]string {
+	out, _ := s.run(0, fmt.Sprint("dump --at ", at), s.dirs...)
 	rows := map[string]string{}
 	for line := range strings.Lines(strings.ToUpper(out)) {
 		fields := strings.Split(strings.TrimSuffix(line, "\n"), "\t")
@@ -108,6 +110,20 @@ func TestRowsFileMakesUpForTheRewind(t *testing.T) {
 			res := s.runRewind("recover --safe-point 1 --force=job-at-t,most-rows-lost --to-ts=" +
 				to + s.failed())
 			rows, said := s.dumpRows(), res.Loss.Logical
+			// The id counters keep their newest values, and the file begins with those of T.
+			var atT map[string]string
+			for _, c := range res.Plan.KeptCounters {
+				if atT == nil {
+					atT = plain.dumpRowsAt(res.Plan.ToTS)
+				}
+				key := fmt.Sprintf("%X", []byte(c.Key))
+				if rows[key] != want[key] {
+					t.Errorf("the counter of %s is %s, and was %s", c.Table, rows[key], want[key])
+				}
+				if rows[key] = atT[key]; rows[key] == "" {
+					delete(rows, key)
+				}
+			}
 			if left, now := said.RowsAtT-said.IndexAtT, said.RowsNow-said.IndexNow; int(left) !=
 				len(rows) || int(now) != len(want) {
 				t.Errorf("the preview has %d rows of %d, the dumps %d of %d", left, now, len(rows),
