@@ -51,6 +51,9 @@ func flagForms(command string, f *pflag.Flag) (forms valueForms, ok bool) {
 	case name == "table":
 		return valueForms{[]string{"shop.orders,shop.items", "`Shop`.`orders`, shop.`items`",
 			`["shop.orders","shop.items"]`}, "shop.orders,shop.x", "no table matches shop.x"}, true
+	case f.Name == "force" && command == "reenter":
+		return valueForms{[]string{"no-end,not-rewound", "no-end, not-rewound"}, "no-end, x",
+			"--force=x:"}, true
 	case f.Name == "force":
 		return valueForms{[]string{"raft-tail,multi-store", "raft-tail, multi-store"},
 			"raft-tail, x", "--force=x:"}, true
