@@ -19,14 +19,14 @@ func TestStartIsREADME(t *testing.T) {
 		string(b), -1)
 	scenarios := inTiup.scenarios()
 	if !strings.Contains(string(b), "```sh\n"+scenarios[0].command.String()) {
-		t.Errorf("the README does not begin with %q", scenarios[0])
+		t.Errorf("the README does not begin with %q", scenarios[0].command)
 	}
 	if len(rows) != len(scenarios) { // the last row is about errors.md
 		t.Fatalf("%d rows in the README, %d here", len(rows), len(scenarios))
 	}
 	for i, d := range scenarios[1:] {
 		if rows[i][1] != d.situation || rows[i][2] != "`"+d.command.String()+"`" {
-			t.Errorf("%q is %q in the README", d, rows[i][1:])
+			t.Errorf("%q, %q is %q in the README", d.situation, d.command, rows[i][1:])
 		}
 	}
 }
