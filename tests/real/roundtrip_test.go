@@ -149,15 +149,16 @@ func TestSQLScriptStops(t *testing.T) {
 			"Restore a deleted parent", "INSERT INTO parent VALUES (1,1)"},
 		{"parent", "INSERT INTO parent VALUES (3,3)", "INSERT INTO child VALUES (3,3)",
 			"delete the newer child", "DELETE FROM child WHERE id=3"},
-		{"parent", "UPDATE parent SET u=9 WHERE id=2", "ALTER TABLE parent ADD note int",
-			"would be lost. Take the old rows from dump", "ALTER TABLE parent DROP note"},
+		{"parent", "UPDATE parent SET u=9 WHERE id=2",
+			"ALTER TABLE parent ADD note int; UPDATE parent SET note=1",
+			"written since", "ALTER TABLE parent DROP note"},
 		{"heap", "DELETE FROM heap", "INSERT INTO heap (id, _tidb_rowid) VALUES (2,1)",
 			"See --keep-newer", "DELETE FROM heap"},
 	} {
 		want := c.readRows(d, x.table)
 		c.execIn(d, x.wrong)
 		commit := c.lastCommit()
-		c.exec(x.since)
+		c.execIn(d, strings.Split(x.since, "; ")...)
 		time.Sleep(pastRecent)
 		if said := c.takeBack(d, x.table, commit, want, nil); !strings.Contains(said, x.step) {
 			c.Errorf("after %s, the script says %q, want %q", x.since, said, x.step)
