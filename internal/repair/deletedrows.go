@@ -258,6 +258,11 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 		return &errs.Error{Class: errs.ErrPartial, Op: "keep the deleted rows", Err: err,
 			Advice: hint.Say("free some space, and run the same command again; or give the rows " +
 				"up with `--deleted-rows none`")}
+	case len(d.members) == 1 && errors.Is(err, errs.ErrIO) && !errors.Is(err, errs.ErrPartial):
+		// A single store explains its own state, but not while it is read as a cluster.
+		return &errs.Error{Class: errs.ErrFenced, Op: "keep the deleted rows",
+			Reason: "the store is fenced, no data is lost", Err: err,
+			Advice: hint.Say("run the same command again to finish, or: %s", d.undoCommand())}
 	}
 	return err
 }
