@@ -12,12 +12,12 @@ import zipimport
 compile_source = zipimport._compile_source
 
 
-def compile_once(path, source):
+def compile_once(path, source, module):
     cached = os.path.join(os.environ["COMPILED_MODULES"], hashlib.sha1(source).hexdigest())
     if not os.path.exists(cached):
         part = f"{cached}.{os.getpid()}"  # the tasks of several hosts run at once
         with open(part, "wb") as file:
-            marshal.dump(compile_source(path, source), file)
+            marshal.dump(compile_source(path, source, module), file)
         os.replace(part, cached)
     with open(cached, "rb") as file:
         return marshal.loads(file.read())
