@@ -188,7 +188,7 @@ func onePodCrashes(p *pods) {
 }
 
 // loseMajority powers the nodes of two stores and two members of PD off. It returns the command of
-// check.
+// check, with the rewind that check only offers if no transaction is known to be partial.
 func (p *pods) loseMajority() string {
 	p.sim.KillNodes(p.T, p.Namespace, p.kvs[1:]...)
 	p.bank.close() // it would wait for a PD
@@ -197,7 +197,11 @@ func (p *pods) loseMajority() string {
 	if now := p.Describe(p.T); now != p.before || len(p.takeStarts()) > 0 {
 		p.Fatal("check has changed the cluster:", now)
 	}
-	return checked.Command("recover")
+	command := checked.Command("recover")
+	if !strings.Contains(command, "--to-ts") {
+		command += " --to-ts consistent"
+	}
+	return command
 }
 
 func majorityIsLost(p *pods) {
