@@ -270,12 +270,16 @@ func damageValues(t *testing.T, mem *vfs.MemFS, at mvcc.TS) (rows int) {
 	}
 	blocks := r.BlockBounds()
 	i := len(blocks) / 2
-	lower, block := string(blocks[i-1].Separator), blocks[i]
-	for _, k := range valuesOf(contentOf(t, s), at).read {
-		if k > lower && k <= string(block.Separator) {
+	block, read, batches := blocks[i], valuesOf(contentOf(t, s), at).read, r.NewBatches()
+	for range i + 1 { // each Next decodes one block
+		batches.Next()
+	}
+	for n := range batches.Len() {
+		if slices.Contains(read, string(batches.Key(n).User)) {
 			rows++
 		}
 	}
+	batches.Close()
 	if err := done(); err != nil {
 		t.Fatal(err)
 	}
