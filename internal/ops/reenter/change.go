@@ -24,12 +24,13 @@ type change struct {
 	// changed are the columns that an update writes. Of these, the compared ones must still have
 	// their previous values.
 	changed, compared []int
-	// untouched are columns that the file does not have, and that must still have their defaults.
+	// untouched are columns that only the server has, and that must still have their defaults. The
+	// file does not show if a row has got another key, so their values could not follow it.
 	untouched []*tidb.Column
 }
 
-// readChange returns the change of a line; nil if it changes nothing.
-func (e *enterer) readChange(l *line, at *entry) (*change, error) {
+// readChange returns the change of a line of t; nil if it changes nothing.
+func (e *enterer) readChange(t *transaction, l *line, at *entry) (*change, error) {
 	c := &change{table: l.table, key: l.key, isInsert: l.isInsert(),
 		isOverwritten: at.newest() != at.extent().offset}
 	_, c.handle, _ = strings.Cut(l.key, "5F72") // _r
@@ -42,8 +43,12 @@ func (e *enterer) readChange(l *line, at *entry) (*change, error) {
 		return nil, c.err
 	}
 	c.changed = c.form.Changed(c.Change)
+	mayMove := c.form.added != nil && t.mayMoveRowsOf(c.table)
 	if c.isUpdate() && c.changed == nil {
-		return nil, nil
+		if !mayMove {
+			return nil, nil
+		}
+		c.changed = c.form.Writable[:1] // an equal row may have taken the key
 	}
 	for _, i := range c.changed {
 		// A column that updates itself differs after each transaction that was left out.
@@ -53,6 +58,10 @@ func (e *enterer) readChange(l *line, at *entry) (*change, error) {
 		if !isAdded && !column.OnUpdateNow() {
 			c.compared = append(c.compared, i)
 		}
+	}
+	// The operator's --amount says that such an update adds to the same row.
+	if mayMove && (c.compared != nil || len(c.amounts()) == 0) {
+		c.untouched = c.form.added
 	}
 	return c, nil
 }
@@ -91,7 +100,8 @@ func (c *change) addTo(r *request, step rowsql.Step) {
 
 func (c *change) update() rowsql.Statement {
 	f := c.form
-	set, holds := f.Assign(c.To, c.changed), f.Holds(c.From, c.compared)
+	set := f.Assign(c.To, c.changed)
+	holds := f.Holds(c.From, c.compared) + rowsql.HoldDefaults(c.untouched)
 	for n, i := range c.changed {
 		if slices.Contains(c.compared, i) {
 			continue
@@ -152,8 +162,8 @@ func (c *change) explain(s *session, t *transaction, step rowsql.Step,
 	case !exists:
 		conflict.Reason = "the row is missing"
 	case columns == nil && c.untouched != nil:
-		conflict.Reason = "the row may get a new key, and would lose its value in a new column, " +
-			"such as " + string(c.untouched[0].Name)
+		conflict.Reason = "the row may get another key, and would lose its value in a new " +
+			"column, such as " + string(c.untouched[0].Name)
 	case columns == nil:
 		conflict.Reason = "the row has changed since"
 	default:

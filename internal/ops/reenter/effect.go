@@ -143,9 +143,12 @@ type transaction struct {
 	isOverwritten bool
 }
 
-func (t *transaction) insertsInto(table string) bool {
-	return slices.ContainsFunc(t.effects,
-		func(e *effect) bool { return e.table == table && e.verb == inserts })
+// mayMoveRowsOf tells whether a row of a table can have got another clustered key or partition. That
+// takes two lines, and one of them has a row.
+func (t *transaction) mayMoveRowsOf(table string) bool {
+	hasTwo := func(r tableRows) bool { return r.table == table && r.rows > 1 }
+	hasRow := func(e *effect) bool { return e.table == table && e.verb != deletes }
+	return slices.ContainsFunc(t.tables, hasTwo) && slices.ContainsFunc(t.effects, hasRow)
 }
 
 type tableRows struct {

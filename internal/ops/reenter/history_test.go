@@ -355,3 +355,46 @@ func TestNewKeyLosesNoValueOfANewColumn(t *testing.T) {
 	}
 	s.want("SELECT * FROM t", "2 NONE 11 none")
 }
+
+// Rows that pass their clustered keys on are updates in the file, which may even change nothing.
+func TestPassedKeyLeavesNoValueOfANewColumnBehind(t *testing.T) {
+	s := startServer(t, "CREATE TABLE t (id INT PRIMARY KEY, n INT, note VARCHAR(9))")
+	const absent = 0
+	type rows = map[int]int // n, by id
+	for name, c := range map[string]struct {
+		before, written rows // row 1 has a note
+		amounts         []string
+		entered         int64
+	}{
+		"swap":            {before: rows{1: 7, 2: 8}, written: rows{1: 8, 2: 7}},
+		"shift":           {before: rows{0: 7, 1: 8}, written: rows{0: absent, 1: 7, 2: 8}},
+		"shift of equals": {before: rows{0: 7, 1: 7}, written: rows{0: absent, 1: 7, 2: 7}},
+		"onto a deleted":  {before: rows{1: 7, 2: 8}, written: rows{1: absent, 2: 7}},
+		"other rows":      {before: rows{1: 7, 2: 8, 3: 8}, written: rows{2: 9, 3: 8}, entered: 1},
+		"one row":         {before: rows{1: 7}, written: rows{1: 8}, entered: 1},
+		"only deletes":    {before: rows{1: 7, 2: 8}, written: rows{1: absent, 2: absent}, entered: 1},
+		"transfer": {before: rows{1: 7, 2: 8}, written: rows{1: 8, 2: 7},
+			amounts: []string{"shop.t.n"}, entered: 1},
+	} {
+		s.query("DROP DATABASE IF EXISTS tikv_repair; DELETE FROM t")
+		h := new(history)
+		for id, n := range c.before {
+			h.atT("shop.t", id, intRow("id", id, "n", n))
+			s.query(fmt.Sprintf("INSERT INTO t VALUES (%d, %d, IF(id = 1, 'x', NULL))", id, n))
+		}
+		for id, n := range c.written {
+			var row columns
+			if n != absent {
+				row = intRow("id", id, "n", n)
+			}
+			h.put(1, "shop.t", id, row)
+		}
+		o := s.allOptions(h)
+		o.Amounts = c.amounts
+		r, err := Enter(t.Context(), o)
+		check(t, err)
+		if r.Entered != c.entered || c.entered == 0 && !strings.Contains(r.Conflicts[0].Reason, "note") {
+			t.Errorf("%s: %d entered, want %d: %v", name, r.Entered, c.entered, r.Conflicts)
+		}
+	}
+}

@@ -83,7 +83,7 @@ func (e *enterer) canDouble() (bool, error) {
 // that it has not.
 func (e *enterer) lookFor(t *transaction) (isPresent, isAbsent bool, err error) {
 	err = e.index.eachEntry(t.first, min(t.count, checkedRows), func(at *entry) error {
-		return e.readEntry(at, func(c *change) error {
+		return e.readEntry(t, at, func(c *change) error {
 			if c.form == nil {
 				return nil
 			}

@@ -58,6 +58,9 @@ func (c *change) absorb(next *change) {
 	c.To = next.To
 	if c.From.Exists() {
 		c.changed, c.compared = union(c.changed, next.changed), union(c.compared, next.compared)
+		if next.untouched != nil {
+			c.untouched = next.untouched
+		}
 	}
 }
 

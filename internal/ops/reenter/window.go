@@ -170,25 +170,17 @@ func (e *enterer) eachChange(p *pending, use func(*change) error) error {
 }
 
 func (e *enterer) readChanges(t *transaction, use func(*change) error) error {
-	// A row that gets another clustered key or partition is a delete and an insert in the file. The
-	// insert would reset the columns that the server has got since.
-	protect := func(c *change) error {
-		if c.form != nil && c.form.added != nil && !c.To.Exists() && t.insertsInto(c.table) {
-			c.untouched = c.form.added
-		}
-		return use(c)
-	}
 	return e.index.eachEntry(t.first, t.count,
-		func(at *entry) error { return e.readEntry(at, protect) })
+		func(at *entry) error { return e.readEntry(t, at, use) })
 }
 
-// readEntry calls use for the change of an entry, if it has one.
-func (e *enterer) readEntry(at *entry, use func(*change) error) error {
+// readEntry calls use for the change of an entry of t, if it has one.
+func (e *enterer) readEntry(t *transaction, at *entry, use func(*change) error) error {
 	if !e.effects.list[at.effect()].hasRow() {
 		return nil
 	}
 	return e.file.eachLine(at.extent(), func(l *line) error {
-		c, err := e.readChange(l, at)
+		c, err := e.readChange(t, l, at)
 		if c == nil {
 			return err
 		}
