@@ -19,13 +19,16 @@ func deleteRow(x *tableUndo, c change) []rowsql.Statement {
 	if !c.Needs(rowsql.Deleting, x.isMoved(c)) {
 		return nil
 	}
-	if !c.To.Exists() {
-		return []rowsql.Statement{x.Delete(c.Change, x.Holds(c.From, x.compared))}
+	// An INSERT would lose the values that the application has written to a new column. An added
+	// row can be a deleted one under another clustered key, so it may come back by an INSERT, too.
+	compared := x.compared
+	if c.To.Exists() || x.rows[Deleted] > 0 {
+		compared = slices.Concat(compared, x.added)
 	}
-	// The INSERT would lose the values that the application has written to a new column.
-	stmt := x.Delete(c.Change, x.Holds(c.From, slices.Concat(x.compared, x.added)))
-	// Count the moved rows that the DELETE really finds, for writeMovedCheck.
-	stmt.Tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
+	stmt := x.Delete(c.Change, x.Holds(c.From, compared))
+	if c.To.Exists() { // count the moved rows that the DELETE really finds, for writeMovedCheck
+		stmt.Tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
+	}
 	return []rowsql.Statement{stmt}
 }
 

@@ -56,7 +56,11 @@ func TestMariaDBRevertsUnderTheNewestSchema(t *testing.T) {
 			"t", "1\t1\n2\t2\n"},
 		{[]put{altered("t", "", columnA, columnB, added)},
 			"create table t (id int primary key, a int, b int, c int default 6);" +
-				"insert t values (2,7,70,8),(3,3,30,9)", "t", "1\t1\tNULL\t5\n2\t2\t20\t8\n"},
+				"insert t values (2,7,70,8),(3,3,30,5)", "t", "1\t1\tNULL\t5\n2\t2\t20\t8\n"},
+		// Row 3 may be row 1 under another key. Its value in the new column could not follow it.
+		{[]put{altered("t", "", columnA, columnB, added)},
+			"create table t (id int primary key, a int, b int, c int);" +
+				"insert t values (2,7,70,5),(3,3,30,9)", "t", "2\t7\t70\t5\n3\t3\t30\t9\n"},
 		// A moved row would lose its value in the new column, so nothing changes.
 		{[]put{altered("t", uniqueA, columnA, columnB, added)},
 			"create table t (id int primary key, a int unique, b int, c int);" +
