@@ -352,6 +352,9 @@ func TestSeedsOfLaterFiles(t *testing.T) {
 	}
 }
 
+// A plan by files compares the rows at T. Here, only a store that has missed a split has one of them.
+func TestSeedOfRowInOutdatedRegion(t *testing.T) { simulatePinned(t, "young:nolull:13210988") }
+
 func TestSeedsOfFalseLosses(t *testing.T) {
 	for name, seed := range map[string]string{
 		"TiKV cannot see the newest apply state":       "young:nolull:12601998/1",
