@@ -26,9 +26,6 @@ import (
 const (
 	revertLogDatabase, revertLogName = "tidb_cdc", "tikv_repair_reverted"
 	revertLog                        = revertLogDatabase + "." + revertLogName
-	// scriptRevertLog is that of reenter.py of earlier releases. It has the SHA-256 of entire
-	// files.
-	scriptRevertLog = "tikv_repair.reverted"
 )
 
 // RevertOptions describe the changefeed of a sink.
@@ -215,9 +212,7 @@ func (r *reverter) isInRevertLog() (bool, error) {
 	if err != nil || found {
 		return found, err
 	}
-	found, err = r.catalog.hasRow("SELECT 1 FROM %s WHERE sha256 = '%s'", scriptRevertLog,
-		r.fileSum)
-	return found, unlessDenied(err)
+	return r.isInScriptLog()
 }
 
 // unlessDenied is for the tables of journalDatabase. A changefeed that filters them needs no right
