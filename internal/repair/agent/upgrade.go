@@ -97,7 +97,7 @@ func releaseUnplanned(tx *journal.Tx, r *commit.Record, res *Result) error {
 	if r.Command != CommandMend {
 		return nil
 	}
-	return tx.Result(res)
+	return tx.ResultWithLists(res)
 }
 
 // publishUnplanned publishes and verifies the staged files of tx, and completes res. If the files
