@@ -352,7 +352,7 @@ func TestSeedsOfLaterFiles(t *testing.T) {
 	}
 }
 
-// A plan by files compares the rows at T. Here, only a store that has missed a split has one of them.
+// A plan by files compares the rows at T. Only a store that has missed a split has one of them.
 func TestSeedOfRowInOutdatedRegion(t *testing.T) { simulatePinned(t, "young:nolull:13210988") }
 
 func TestSeedsOfFalseLosses(t *testing.T) {

@@ -143,8 +143,8 @@ type transaction struct {
 	isOverwritten bool
 }
 
-// mayMoveRowsOf tells whether a row of a table can have got another clustered key or partition. That
-// takes two lines, and one of them has a row.
+// mayMoveRowsOf tells whether a row of a table can have got another clustered key or partition.
+// That takes two lines, and one of them has a row.
 func (t *transaction) mayMoveRowsOf(table string) bool {
 	hasTwo := func(r tableRows) bool { return r.table == table && r.rows > 1 }
 	hasRow := func(e *effect) bool { return e.table == table && e.verb != deletes }

@@ -372,7 +372,8 @@ func TestPassedKeyLeavesNoValueOfANewColumnBehind(t *testing.T) {
 		"onto a deleted":  {before: rows{1: 7, 2: 8}, written: rows{1: absent, 2: 7}},
 		"other rows":      {before: rows{1: 7, 2: 8, 3: 8}, written: rows{2: 9, 3: 8}, entered: 1},
 		"one row":         {before: rows{1: 7}, written: rows{1: 8}, entered: 1},
-		"only deletes":    {before: rows{1: 7, 2: 8}, written: rows{1: absent, 2: absent}, entered: 1},
+		"only deletes": {before: rows{1: 7, 2: 8}, written: rows{1: absent, 2: absent},
+			entered: 1},
 		"transfer": {before: rows{1: 7, 2: 8}, written: rows{1: 8, 2: 7},
 			amounts: []string{"shop.t.n"}, entered: 1},
 	} {
@@ -393,7 +394,8 @@ func TestPassedKeyLeavesNoValueOfANewColumnBehind(t *testing.T) {
 		o.Amounts = c.amounts
 		r, err := Enter(t.Context(), o)
 		check(t, err)
-		if r.Entered != c.entered || c.entered == 0 && !strings.Contains(r.Conflicts[0].Reason, "note") {
+		if r.Entered != c.entered ||
+			c.entered == 0 && !strings.Contains(r.Conflicts[0].Reason, "note") {
 			t.Errorf("%s: %d entered, want %d: %v", name, r.Entered, c.entered, r.Conflicts)
 		}
 	}

@@ -20,7 +20,7 @@ func (s *session) upgradeJournal() error {
 	return err
 }
 
-// isInScriptLog is isInRevertLog for the table of reenter.py, which has the SHA-256 of entire files.
+// isInScriptLog is isInRevertLog for the table of reenter.py. It has the SHA-256 of entire files.
 func (r *reverter) isInScriptLog() (bool, error) {
 	found, err := r.catalog.hasRow("SELECT 1 FROM tikv_repair.reverted WHERE sha256 = '%s'",
 		r.fileSum)

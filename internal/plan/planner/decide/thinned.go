@@ -22,9 +22,9 @@ import (
 // (Unexamined). It asks each replica for one sum of its rows at T instead.
 
 // withThinned compares the sums at T of any two replicas that share keys. They belong to different
-// regions if one store has missed a split or a merge. Different sums do not show which replica lacks
-// versions, so it marks both as thinned. The planner then keeps one, and fills it with the rows of
-// the others.
+// regions if one store has missed a split or a merge. Different sums do not show which replica
+// lacks versions, so it marks both as thinned. The planner then keeps one, and fills it with the
+// rows of the others.
 //
 // It returns a copy of the reports with the marks, and the questions for the sums that are still
 // missing.
@@ -76,8 +76,8 @@ type sumsAtT struct {
 	open map[string]*report.Request
 }
 
-// mayDiffer tells whether two replicas may have different rows at T, in the keys that they share. It
-// is false while an answer is missing.
+// mayDiffer tells whether two replicas may have different rows at T, in the keys that they share.
+// It is false while an answer is missing.
 func (s sumsAtT) mayDiffer(a, b *report.PeerReport) bool {
 	keys := spanOf(a.Region).Within(spanOf(b.Region))
 	x, y := s.find(a, keys), s.find(b, keys)
@@ -88,8 +88,8 @@ func (s sumsAtT) mayDiffer(a, b *report.PeerReport) bool {
 	return differ || hasUnappliedCommit(a, b, s.t) || hasUnappliedCommit(b, a, s.t)
 }
 
-// find returns the sum of some keys of a replica. If its store has not answered, it returns nil, and
-// notes the question.
+// find returns the sum of some keys of a replica. If its store has not answered, it returns nil,
+// and notes the question.
 func (s sumsAtT) find(p *report.PeerReport, keys keyrange.Span) *report.RowSums {
 	// A later run of the planner computes the same id, and finds the answers of the stores by it.
 	id := fmt.Sprintf("rows-at-%s-%d-%s", s.t, p.RegionID,
@@ -108,9 +108,9 @@ func (s sumsAtT) find(p *report.PeerReport, keys keyrange.Span) *report.RowSums 
 	return nil
 }
 
-// hasUnappliedCommit tells whether p has yet to apply a commit up to t that another replica may have
-// applied. Equal sums then prove nothing. GC may have deleted the version on the other replica, and
-// the sum of p omits unapplied entries. Once p applies them, the two differ.
+// hasUnappliedCommit tells whether p has yet to apply a commit up to t that another replica may
+// have applied. Equal sums then prove nothing. GC may have deleted the version on the other
+// replica, and the sum of p omits unapplied entries. Once p applies them, the two differ.
 func hasUnappliedCommit(p, other *report.PeerReport, t mvcc.TS) bool {
 	return slices.ContainsFunc(p.EntriesAbove(p.Applied), func(g report.LogGroup) bool {
 		commits := g.Write != nil && g.Write.MinCommitTS != 0 && g.Write.MinCommitTS <= t
