@@ -288,6 +288,12 @@ func (g *generator) addForeignKey(t *table, exists bool) {
 	if g.has(percent, exists && parent != nil) {
 		t.parent, t.actions = tag, actions
 		t.add("p", Type{Name: strings.TrimSuffix(parent.key.idType, " AUTO_INCREMENT")}, "")
+		// If a cascade updates a row, TiDB sets its ON UPDATE time, and MariaDB does not. diff
+		// reads the versions as those of TiDB.
+		upd := t.column("upd")
+		if upd != nil && g.isPlain() && strings.Contains(actions, "UPDATE") {
+			upd.options = "NULL DEFAULT CURRENT_TIMESTAMP"
+		}
 	}
 }
 
