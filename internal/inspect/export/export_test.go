@@ -156,7 +156,8 @@ func TestDiff(t *testing.T) {
 		t.Errorf("the statements do not set the time zone, or say something else:\n%s", sql)
 	}
 	_, statements, _ = strings.Cut(statements, "@tikv_repair_was=0;\n")
-	lines := strings.Split(statements, "\n")
+	lines := slices.DeleteFunc(strings.Split(statements, "\n"),
+		func(line string) bool { return strings.HasPrefix(line, "SET @") }) // the checks
 	for i, want := range []string{"DELETE FROM `Shop`.`orders` WHERE `id`=8 AND `tiny`<=>-5",
 		"UPDATE `Shop`.`orders` SET `plain`=70000 WHERE `id`=1 AND `tiny`<=>-5",
 		"INSERT INTO `Shop`.`orders` (`id`,"} {

@@ -125,15 +125,8 @@ func (u *Undo) writeChanges(ctx context.Context, tables []*tableUndo) error {
 	if err := u.writeStatements(ctx, tables, deleteRow); err != nil {
 		return err
 	}
-	// The check of the moved rows needs the state right after the DELETEs.
-	moved := int64(0)
-	for _, x := range tables {
-		moved += x.moved
-	}
-	if moved > 0 {
-		if err := u.writeMovedCheck(ctx, tables, moved); err != nil {
-			return err
-		}
+	if err := u.writeFoundCheck(ctx, tables); err != nil { // it needs the state after the DELETEs
+		return err
 	}
 	steps := []step{updateRow, insertRow}
 	if u.KeepNewer {

@@ -124,6 +124,7 @@ func TestMariaDBTakesBack(t *testing.T) {
 		{"a name has another case", "update customers set name='BOB' where id=2", written},
 		{"a position changed", "update places set pos=77 where id=8", written},
 		{"a row that moved is gone", "delete from places where id=8", written},
+		{"a new row has another key", "update customers set id=33 where id=3", written},
 		{"a position is taken", "insert into places values (10,5)", written},
 		{"a deleted row is there again", "insert into customers values (1,'Eve')", written},
 		{"a new row is another one", "update customers set name='Cyd' where id=3", written},

@@ -26,7 +26,7 @@ func deleteRow(x *tableUndo, c change) []rowsql.Statement {
 		compared = slices.Concat(compared, x.added)
 	}
 	stmt := x.Delete(c.Change, x.Holds(c.From, compared))
-	if c.To.Exists() { // count the moved rows that the DELETE really finds, for writeMovedCheck
+	if c.To.Exists() || !x.keepNewer { // count the rows that it finds, for writeFoundCheck
 		stmt.Tail = ";\nSET @tikv_repair_moved=@tikv_repair_moved+ROW_COUNT()"
 	}
 	return []rowsql.Statement{stmt}

@@ -79,14 +79,33 @@ func (x *tableUndo) movedBackCondition(c change) string {
 	return x.rowCondition(c, x.compared)
 }
 
-// writeMovedCheck writes a check that fails if somebody has deleted one of the n moved rows since:
-// the INSERT would bring it back. Either the script has just found all n rows, or all are back
-// already because this is a second run.
+// restoredCondition holds if a changed or deleted row has its earlier values.
+func (x *tableUndo) restoredCondition(c change) string {
+	if c.what() == Changed {
+		return x.rowCondition(c, c.changed)
+	}
+	return x.rowCondition(c, x.compared)
+}
+
+// writeFoundCheck writes a check that fails if the DELETEs have missed a row. The INSERT would
+// bring back a moved row that somebody has deleted since. An added row may have got another key,
+// and would stay, which only KeepNewer allows. Either the script has just found all these rows, or
+// all is reverted already because this is a second run.
 //
 // The script has counted the rows that it deleted in @tikv_repair_moved. The queries written here
 // add those that stay for their newer values. They count the rows that are back in
 // @tikv_repair_was.
-func (u *Undo) writeMovedCheck(ctx context.Context, tables []*tableUndo, n int64) error {
+func (u *Undo) writeFoundCheck(ctx context.Context, tables []*tableUndo) error {
+	var moved, added, restored int64
+	for _, x := range tables {
+		moved += x.moved
+		if !u.KeepNewer {
+			added += x.rows[Added]
+		}
+	}
+	if moved+added == 0 {
+		return nil
+	}
 	back := newCounter(func(_ int, query string) { u.writeAddition("@tikv_repair_was", query) })
 	staying := newCounter(func(_ int, query string) {
 		u.writeAddition("@tikv_repair_moved", query+" FOR UPDATE")
@@ -94,13 +113,18 @@ func (u *Undo) writeMovedCheck(ctx context.Context, tables []*tableUndo, n int64
 	for _, x := range tables {
 		u.switchZone(x.Zone)
 		err := u.eachChange(ctx, x, func(c change) {
-			if !x.isMoved(c) {
+			switch {
+			case x.isMoved(c):
+				back.Add(x.Source(c.Key), x.movedBackCondition(c))
+				if x.mayMerge(c) {
+					staying.Add(x.Source(c.Key), x.Finds(c.From, c.Key))
+				}
+			case moved == 0 && c.To.Exists(): // without moved rows, the others show a second run
+				back.Add(x.Source(c.Key), x.restoredCondition(c))
+			default:
 				return
 			}
-			back.Add(x.Source(c.Key), x.movedBackCondition(c))
-			if x.mayMerge(c) {
-				staying.Add(x.Source(c.Key), x.Finds(c.From, c.Key))
-			}
+			restored++
 		})
 		if err != nil {
 			return err
@@ -108,7 +132,11 @@ func (u *Undo) writeMovedCheck(ctx context.Context, tables []*tableUndo, n int64
 		back.Flush()
 		staying.Flush()
 	}
-	u.writeCheck(sqlTrue, fmt.Sprintf("@tikv_repair_moved=%d OR @tikv_repair_was=%d", n, n))
+	hasRun := fmt.Sprint("@tikv_repair_was=", restored)
+	if restored == 0 {
+		hasRun = "@tikv_repair_moved=0"
+	}
+	u.writeCheck(sqlTrue, fmt.Sprintf("@tikv_repair_moved=%d OR %s", moved+added, hasRun))
 	return nil
 }
 
@@ -164,10 +192,8 @@ func (u *Undo) writeTableChecks(ctx context.Context, x *tableUndo) error {
 		}
 		switch {
 		case x.isMoved(c) && !x.keepNewer: // movedBack compares all its columns
-		case c.what() == Changed:
-			there.Add(x.Source(c.Key), x.rowCondition(c, c.changed))
-		case c.what() == Deleted:
-			there.Add(x.Source(c.Key), x.rowCondition(c, x.compared))
+		case c.To.Exists():
+			there.Add(x.Source(c.Key), x.restoredCondition(c))
 		// An added row must be gone. But if a restored row has the same primary key, that key must
 		// exist, and the check of the restored row covers it.
 		case !x.restoredKeys[x.Finds(c.From, c.Key)]:
