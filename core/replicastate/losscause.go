@@ -37,7 +37,7 @@ var lossCauses = map[LossCause]string{
 	LossGaps:        "no replica is intact",
 	LossEntries:     "committed log entries are lost",
 	LossRaftLog:     "raft logs have lost entries",
-	LossStores:      "a majority of the replicas is lost",
+	LossStores:      "most replicas are lost",
 	LossOldReplica:  "only an outdated replica survives",
 	LossRecreated:   "the region was recreated empty",
 	LossDeleted:     "a deleted replica has writes of its own",
