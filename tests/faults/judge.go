@@ -223,9 +223,10 @@ func (v *verdict) differing(a, b map[slot]string) (out []slot) {
 				})
 		}
 		// A later GC than the known one can explain a missing record, but not a different one.
-		// No reader gets a value without its version, so that counts as missing.
+		// No reader gets a value without its version, or a rollback, so these count as missing.
 		isMissing := a[at] == "" || b[at] == "" ||
-			ours.isOrphan(row, at) || theirs.isOrphan(row, at)
+			ours.isOrphan(row, at) || theirs.isOrphan(row, at) ||
+			isRollback(at, a[at]) && isRollback(at, b[at])
 		if differsFrom(v.life.safePoint) && !v.excusesDrop(row) &&
 			!v.excuses(unknownGC, isMissing && !differsFrom(v.furthestGC())) {
 			out = append(out, at)

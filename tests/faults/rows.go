@@ -86,6 +86,11 @@ func (r rows) isOrphan(row string, at slot) bool {
 		!slices.ContainsFunc(r[row], func(x version) bool { return valueSlot(row, x.start) == at })
 }
 
+func isRollback(at slot, record string) bool {
+	w, err := mvcc.ParseWrite([]byte(record))
+	return at.cf == scan.CFWrite && err == nil && w.Type == mvcc.WriteRollback
+}
+
 func valueSlot(row string, start mvcc.TS) slot {
 	return slot{scan.CFDefault, string(mvcc.AppendTS([]byte(row), start))}
 }
