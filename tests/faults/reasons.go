@@ -58,6 +58,8 @@ var (
 var (
 	logsMayEndEarly = newExcuse("logs-may-end-early",
 		"a store was down or has damaged files, so each recently written region may lag")
+	commonEnd = newExcuse("common-end",
+		"the work on eight regions has ended at once, which looks like a broken link")
 	lagBelowSafePoint = newExcuse("lag-below-safe-point",
 		"a lag or silence begins below the safe point, so no T above it helps")
 	offerWithoutLull = newExcuse("offer-without-lull",

@@ -106,6 +106,28 @@ func (v *verdict) mayLackEntries(store int) bool {
 		func(b blow) bool { return b.store == store && !b.changesRow() })
 }
 
+// commonEnd returns the first time at which the work on many regions of a survivor ends within
+// seconds; mvcc.MaxTS if there is none. The disk then looks as if a link had broken.
+func (v *verdict) commonEnd() mvcc.TS {
+	const many = 8 // as in docs/internals/consistency.md
+	lasts := map[int][]mvcc.TS{}
+	for _, h := range v.holdings() {
+		if last := h.lastBefore(mvcc.MaxTS); last >= before(v.life.now, longestPause) {
+			lasts[h.store] = append(lasts[h.store], last)
+		}
+	}
+	first := mvcc.MaxTS
+	for _, ends := range lasts {
+		slices.Sort(ends)
+		for i := 0; i+many <= len(ends); i++ {
+			if before(ends[i+many-1], mostWithoutLag) <= ends[i] {
+				first = min(first, ends[i])
+			}
+		}
+	}
+	return first
+}
+
 // judgeDataLoss demands that a T which the program has chosen is at most seconds before the first
 // lag.
 func (v *verdict) judgeDataLoss() {
@@ -117,6 +139,7 @@ func (v *verdict) judgeDataLoss() {
 	switch {
 	case v.at >= before(certain, mostWithoutLag):
 	case v.excuses(logsMayEndEarly, v.at >= before(lag, mostWithoutLag)):
+	case v.excuses(commonEnd, v.at >= before(v.commonEnd(), mostWithoutLag)):
 	case v.excuses(recentGC,
 		setBy.PartialCount > 0 && !v.statesSafePoint && v.isUnknownGarbage(v.life.safePoint-1)):
 	default:
