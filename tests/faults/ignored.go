@@ -82,7 +82,8 @@ func (p *person) judgePrintedCure(refusal string) {
 		return
 	}
 	s := p.runOn(clone(p.t, p.mem), 0, append(strings.Fields(found[1]), "--dry-run"))
-	if s.status > 1 {
+	asksForID := s.says("--failed-stores")
+	if s.status > 1 && !p.excuses(twinStores, asksForID && p.countIdentities() < len(p.given)-1) {
 		p.find(noCure, "it ends with %d: %.300s", s.status, s.lastError())
 	}
 }

@@ -110,6 +110,8 @@ var (
 		"no store has a database left, or the last one is refused")
 	noClusterID = newExcuse("no-cluster-id",
 		"no directory has the id of the cluster")
+	twinStores = newExcuse("twin-stores",
+		"several stores have lost their ids, so the operator has to tell them apart")
 	acceptedErrors = newExcuse("accepted-errors",
 		"check still shows errors, but only those that the operator has accepted")
 	rewindUndone = newExcuse("rewind-undone",
