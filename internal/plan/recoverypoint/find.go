@@ -4,8 +4,6 @@
 package recoverypoint
 
 import (
-	"slices"
-
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -92,8 +90,7 @@ func (t *Time) earliestBelievedEnd(undecided []Undecided) (mvcc.TS, Cause) {
 			continue
 		}
 		if limit := u.uncommittedUntil(end.believedDecided); limit < earliest {
-			primary := keyrange.Span{Start: u.Primary, End: append(slices.Clip(u.Primary), 0)}
-			earliest, cause = limit, Cause{Sign: report.SignUndecided, Keys: &primary}
+			earliest, cause = limit, end.cause // the lock only adds seconds to that sign
 		}
 	}
 	return earliest, cause

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
+	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
@@ -211,6 +212,20 @@ func TestSuspicionsCostSeconds(t *testing.T) {
 				t.Fatalf("T is after the sign of %+v, which is not named", r.Replica)
 			}
 		}
+	}
+}
+
+// An undecided lock moves T by seconds. The operator is told the sign that has moved it by minutes.
+func TestLockDoesNotHideTheSign(t *testing.T) {
+	const age = 9 * time.Minute
+	busy := func(d time.Duration) Range {
+		return Range{Replica: Replica{Mark: ago(d), Pause: time.Millisecond, CutOff: true}}
+	}
+	ranges := append([]Range{{}, busy(0)}, slices.Repeat([]Range{busy(age)}, manyRegions)...)
+	got := Find(evidence(Evidence{Ranges: ranges,
+		Undecided: []Undecided{{ago(time.Hour), []byte("00000")}}}))
+	if got.TS != ago(age+commitDelay) || got.Cause.Sign != report.SignCommonStop {
+		t.Errorf("T is %s before the end, because of %q", end.Sub(got.TS.Time()), got.Cause.Sign)
 	}
 }
 

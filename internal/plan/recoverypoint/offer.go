@@ -111,8 +111,8 @@ func Sign(l *report.Lag) string {
 			"T, as after a network failure", l.Store)
 	case report.SignLocked:
 		return replica + " stopped receiving writes in the middle of a transaction"
-	case report.SignUndecided:
-		return "a transaction has locks, and its commit record may be lost in: " + tableNames(l.In)
+	case report.SignLacks:
+		return replica + " is missing writes"
 	}
-	return replica + " is missing writes"
+	return "a replica may be missing later writes"
 }

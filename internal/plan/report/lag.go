@@ -27,6 +27,4 @@ const (
 	// SignLocked: the replica has locks of a transaction that commits after the replica's last
 	// write.
 	SignLocked LagSign = "locks-at-end"
-	// SignUndecided: a transaction has locks, and the commit record of its primary key may be lost.
-	SignUndecided LagSign = "no-commit-seen"
 )
