@@ -163,7 +163,7 @@ func isMajorityByItself(store uint64, region *raftstate.Region) bool {
 //   - Another replica has won a part of its range, so it has missed a split or a merge.
 //   - A survivor knows of a committed entry after the last one that the plan keeps.
 func (le *logEnds) lacksCommitted(x *AssignedRange) bool {
-	if x.Replica != x.Survivors.best || !x.isEntireCandidate() {
+	if x.Replica != x.Survivors.best || !x.IsEntireCandidate() {
 		return true
 	}
 	survivors := le.Current(x.Survivors.Peers) // without those on abandoned stores, if others exist

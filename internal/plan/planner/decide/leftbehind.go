@@ -51,7 +51,7 @@ func (cp *changePlanner) noteStale(rp *plan.RegionPlan, g *RegionReplicas, x *As
 func (cp *changePlanner) whyRangeIsStale(g *RegionReplicas, x *AssignedRange) string {
 	switch {
 	// x is only a remnant of its replica's range
-	case x.Replica != g.best || !x.isEntireCandidate():
+	case x.Replica != g.best || !x.IsEntireCandidate():
 		return "newer regions hold the rest of its keys, and nobody else has these"
 	case x.isSplitChild:
 		return cp.health.whyLeftBehind(x.region.ID, x.region, nil)

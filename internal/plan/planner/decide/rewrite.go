@@ -107,7 +107,7 @@ func (cp *changePlanner) needsEmptyLog(g *RegionReplicas, keptKeys *AssignedRang
 	// from the log of another store.
 	changesData := cp.Rewinds() || cp.health.of(g).commitsLocks || cp.borrowed[best] != nil
 	// Its candidateRange is the range that a replica has after its log.
-	changesRange := !keptKeys.isEntireCandidate()
+	changesRange := !keptKeys.IsEntireCandidate()
 	// TiKV creates no replica on a store that has a tombstone with a newer version.
 	needsNewVersion := slices.ContainsFunc(cp.tombstonesOf(g.id),
 		func(t report.Tombstone) bool { return t.Epoch.Version > afterLog.Epoch.Version })

@@ -106,8 +106,8 @@ type AssignedRange struct {
 // the candidate. It is false for a hole, and for the keys of packed regions.
 func (x *AssignedRange) HasReplica() bool { return x.candidateRange != nil }
 
-// isEntireCandidate tells whether the replica won all keys of its candidate.
-func (x AssignedRange) isEntireCandidate() bool {
+// IsEntireCandidate tells whether the replica won all keys of its candidate.
+func (x AssignedRange) IsEntireCandidate() bool {
 	return bytes.Equal(x.Start, x.region.StartKey) && bytes.Equal(x.End, x.region.EndKey)
 }
 
@@ -124,7 +124,7 @@ func divideKeys(replicas *replicaSet, n *Diagnostics) *keyMap {
 	km.Ranges = divide(candidates, func(*candidateRange) bool { return true })
 	for _, x := range km.Ranges {
 		if x.HasReplica() {
-			x.wonEntireRange = x.isEntireCandidate()
+			x.wonEntireRange = x.IsEntireCandidate()
 		}
 	}
 	// A newer region that began empty may have to give keys back.

@@ -113,9 +113,9 @@ func (df *doubtFinder) addLostEntries(x *decide.AssignedRange) {
 			continue
 		}
 		f := lossranges.Finding{Span: x.Span(), MissingWrites: missing}
-		// A region can have several ranges. Count its lost rows once, at the range that it keeps.
+		// If other replicas have won some keys of the region, they may have all of these rows.
 		if df.isCertainLoss(x.Survivors, lost) && x == df.ShareOf(x.Survivors).KeptRange &&
-			!df.beginsInDroppedTable(x) {
+			x.IsEntireCandidate() && !df.beginsInDroppedTable(x) {
 			f.Fate, f.Rows = plan.FateLost, int64(lost.Versions)
 			f.Shared = true // the table of these rows is unknown, so all share one count
 		}
