@@ -34,9 +34,14 @@ func (h *Plan) estimateLostRows(g rocks.Gap, unrestored []keyrange.Span) (lost i
 	if !firstKeyLost && !lastKeyLost {
 		return 0, false
 	}
-	// The estimate can be double the true number. So if the raft logs have restored more than half
-	// of it, they may have restored all rows.
 	restored := h.countRestoredRows(g)
+	if rows, blocks := rowsOf(h.Store.DB.CF(g.CF), file); rows > 0 {
+		// The file opens, so the gap is taken to be one average block. But a block of long rows has
+		// only a few, and those from the raft logs may be all.
+		return max(1, rows/blocks), restored == 0
+	}
+	// This estimate can be double the true number. So if the raft logs have restored more than half
+	// of it, they may have restored all rows.
 	lost = h.estimateRows(g, file) - restored
 	return lost, lost >= restored
 }
@@ -66,15 +71,11 @@ func (h *Plan) countRestoredRows(g rocks.Gap) (n int64) {
 	return n
 }
 
-// estimateRows estimates the rows of a gap in the SST f; 0: unknown. If f opens, the gap is taken
-// to be one average block. If the gap is all of f, the estimate is the size of f, times the rows
-// per byte of other SSTs in its column family.
+// estimateRows estimates the rows of a gap that is all of the SST f; 0: unknown. That is the size
+// of f, times the rows per byte of other SSTs in its column family.
 func (h *Plan) estimateRows(g rocks.Gap, f *manifest.FileMeta) int64 {
 	const samples = 16
 	cf := h.Store.DB.CF(g.CF)
-	if n, blocks := rowsOf(cf, f); n > 0 {
-		return max(1, n/blocks)
-	}
 	if !bytes.Equal(g.First, f.Smallest.User) || !bytes.Equal(g.Last, f.Largest.User) {
 		return 0
 	}
