@@ -185,9 +185,17 @@ func (j Record) At(store uint64) Problem { return &reported{store, j} }
 
 func (p *reported) Name() string         { return p.j.Name }
 func (p *reported) Severity() Severity   { return p.j.Severity }
-func (p *reported) Where() string        { return joinPlace(atStore(p.store), p.j.Where) }
 func (p *reported) What() string         { return p.j.What }
 func (p *reported) Advice() hint.Message { return p.j.NextStep() }
+
+// Where begins with the store, which some problems name themselves.
+func (p *reported) Where() string {
+	store := atStore(p.store)
+	if first, _, _ := strings.Cut(p.j.Where, ", "); first == store {
+		return p.j.Where
+	}
+	return joinPlace(store, p.j.Where)
+}
 
 // MarshalJSON gives the details of the report.
 func (p *reported) MarshalJSON() ([]byte, error) {

@@ -313,3 +313,16 @@ var replicas = Replicas{Region: 2, Stores: []uint64{1, 4, 7}, Keys: 2,
 	Dirs: []string{"a", "b", "c"},
 	Rows: []DifferentRow{{Key: "74", Name: "table 5 row 1", Copies: []RowCopy{
 		{Stores: []uint64{1, 7}, Type: "put", TS: 7, Value: "AB"}, {Stores: []uint64{4}}}}}}
+
+func TestReportedProblemNamesItsStoreOnce(t *testing.T) {
+	for where, want := range map[string]string{
+		"store 1, key AB":  "store 1, key AB",
+		"store 12, key AB": "store 1, store 12, key AB",
+		"key AB":           "store 1, key AB",
+		"":                 "store 1",
+	} {
+		if got := (Record{Where: where}).At(1).Where(); got != want {
+			t.Errorf("%q: got %q, want %q", where, got, want)
+		}
+	}
+}
