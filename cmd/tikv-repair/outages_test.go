@@ -361,6 +361,8 @@ func TestSeedsOfFalseLosses(t *testing.T) {
 		"a gap goes on in the next region":             "young:nolull:12601414/3",
 		"an incomplete schema hides a drop":            "noddl:12601742",
 		"GC has deleted the values of a dropped table": "noddl:nolull:12601714",
+		"a newer region has the lost entries' rows":    "young:nolull:13400939/3",
+		"the logs restore a block of long rows":        "nolull:13400135/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
@@ -409,6 +411,10 @@ func TestSeedsOfExcuses(t *testing.T) {
 		"GC is one minute behind, and nobody tells that":         "12600726",
 		"no raft log refutes the wrong value of a majority":      "tired:42",
 		"GC has left a row of a dropped table without its value": "reading:12210021/1,2,3,4",
+		"a rollback differs, beside an outdated version":         "young:nolull:13400634/3",
+		"the work on many regions ends a minute before the loss": "young:13400581",
+		"the same, nine minutes before":                          "young:13401071",
+		"two stores have lost their ids":                         "young:nolull:13400286/3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
