@@ -46,10 +46,8 @@ func (s Subject) is(other Subject) bool {
 	if s.Deployment != "" && other.Deployment != "" {
 		return s.Deployment == other.Deployment
 	}
-	return slices.ContainsFunc(s.Dirs, func(d string) bool {
-		return slices.Contains(other.Dirs,
-			d)
-	})
+	isShared := func(dir string) bool { return slices.Contains(other.Dirs, dir) }
+	return slices.ContainsFunc(s.Dirs, isShared)
 }
 
 // Notes is the directory with the notes. Dir is "" if there is none. Deployment is that of the
@@ -61,9 +59,6 @@ type Notes struct {
 	// FindOpen need them.
 	Undiscarded []string
 }
-
-// notePattern also matches closing-CLUSTER.json, the name up to release 0.9.
-const notePattern = "closing-*.json"
 
 const maxNoteSize = 64 << 20
 
@@ -86,7 +81,7 @@ func (ns Notes) list() (all []Note) {
 		n := Note{File: path.Join(ns.Dir, name)}
 		if b, err := fsys.ReadText(ns.FS, n.File, maxNoteSize); err == nil &&
 			json.Unmarshal(b, &n) == nil {
-			n.Steps = slices.DeleteFunc(n.Steps, needsNoNote) // older releases noted more
+			n.upgrade()
 			all = append(all, n)
 		}
 	}

@@ -66,7 +66,7 @@ func raisesVoters(s restart.Step) bool {
 		func(r restart.Relaxation) bool { return !r.KeepsVoters && !r.Majority })
 }
 
-// describeRaise words such a step for its place. Notes of older releases say to add stores first.
+// describeRaise words such a step for its place.
 func describeRaise(s restart.Step) restart.Step {
 	rules := "max-replicas"
 	if s.Relaxed[0].MaxReplicas == 0 {

@@ -61,7 +61,7 @@ func (c *cluster) recordName() string { return "tikv-repair-" + c.name }
 // readRecord decodes m into c.record. m is nil if the ConfigMap does not exist.
 func (c *cluster) readRecord(m *configMap) error {
 	c.record = record{saved: m != nil}
-	if m == nil || m.Data["hold"] == "" { // repair.sh of 0.4.0 has other keys, and holds no pod
+	if m == nil || m.Data["hold"] == "" { // without that key, it holds no pod
 		return nil
 	}
 	err := json.Unmarshal([]byte(m.Data["hold"]), &c.record)

@@ -198,10 +198,7 @@ func (f *file) scan(copyTo io.Writer, use func(*line, extent) error) (closing, e
 	case last.end.IsObject():
 		return f.parseClosing(last.end, count)
 	case !f.mayLackEnd:
-		return closing{}, &errs.Error{Class: errs.ErrProblems, Op: "use", Path: f.path,
-			Reason: "its last line has no field end, so it may be cut off or filtered",
-			Advice: hint.Say("pass the entire file. Only if release 0.8.0 or earlier has written "+
-				"it, add `--force=%s`", noEnd)}
+		return closing{}, f.refuseWithoutEnd()
 	}
 	return closing{doubts: []deletedrows.Doubt{noEnd}}, nil
 }

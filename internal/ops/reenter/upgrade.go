@@ -1,10 +1,22 @@
 package reenter
 
+import (
+	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
+)
+
 // This file has what only the files and tables of older releases need.
 
 // noEnd is the doubt about a file whose last line has no field end, and the problem by which the
 // operator accepts it. Release 0.8.0 and earlier wrote such files.
 const noEnd = "no-end"
+
+func (f *file) refuseWithoutEnd() error {
+	return &errs.Error{Class: errs.ErrProblems, Op: "use", Path: f.path,
+		Reason: "its last line has no field end, so it may be cut off or filtered",
+		Advice: hint.Say("pass the entire file. Only if release 0.8.0 or earlier has written it, "+
+			"add `--force=%s`", noEnd)}
+}
 
 // upgradeJournal adds rowCountColumn to the journal of release 0.10.0 and earlier.
 func (s *session) upgradeJournal() error {

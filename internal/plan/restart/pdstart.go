@@ -65,7 +65,7 @@ func (s *stepBuilder) addStartAll() {
 	if p.Voters == 1 {
 		step.Why = "PD has a single member, and its data survives"
 	}
-	if p.Damaged != "" && len(p.Faults) == 0 { // older reports have no faults
+	if p.Damaged != "" && len(p.Faults) == 0 { // no fault names the damage
 		step.Warnings = append(step.Warnings, p.Newest.Dir+" is damaged: "+p.Damaged+
 			". PD starts only if the other members are a majority without it")
 	}

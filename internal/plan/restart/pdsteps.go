@@ -101,7 +101,7 @@ type AfterRepair struct {
 	MovedDirs  []string         `json:"moved_dirs,omitempty"` // last_tikv.toml names another directory
 	// NoTiDB: the stores show that the cluster has no TiDB.
 	NoTiDB bool `json:"no_tidb,omitempty"`
-	// Schema has the definitions that PD must fit; nil without a TiDB, and in older plans.
+	// Schema has the definitions that PD must fit; nil without a TiDB, or if unknown.
 	Schema *placement.Schema `json:"schema,omitempty"`
 	// Quick: the repair has skipped old data of a store.
 	Quick bool `json:"quick,omitempty"`

@@ -52,7 +52,7 @@ type Step struct {
 	RunsResume bool `json:"-"`
 	// ByResume: resume does the step, although it has neither a Kind nor requests.
 	ByResume bool `json:"-"`
-	// LeftOver: an older release has left the step to people, although its kind does not say so.
+	// LeftOver: a finished resume has left the step to people, although its kind does not say so.
 	LeftOver bool `json:"-"`
 	// Stores are the stores that the step keeps, removes or starts.
 	Stores []uint64 `json:"store_ids,omitempty"`

@@ -28,8 +28,8 @@ type Evidence struct {
 	Problems []problem.Record
 }
 
-// Plan returns the summary that a plan has stored. If the plan is of an older release, or only an
-// outline, it derives the summary.
+// Plan returns the summary that a plan has stored. If there is none, as in an outline, it derives
+// the summary.
 func Plan(p *plan.Plan) *loss.Summary {
 	if p.LossSummary != nil {
 		return p.LossSummary
