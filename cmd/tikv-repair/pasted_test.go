@@ -163,7 +163,8 @@ func TestRewindSaysWhy(t *testing.T) {
 		"keep all surviving commits. A rewind cures no known partial transaction",
 		"--to-ts consistent: rewind, and delete 242 commits with 236 rows, the last 8.4s",
 		"rewind to before a suspected lag, and delete 453 commits with 426 rows, the last 11.3s")
-	w.run(0, recover+" --to-ts consistent", "Recovery point: a transaction has locks",
+	w.run(0, recover+" --to-ts consistent",
+		"Recovery point: the replica of table 83 on store 8 stopped receiving writes in the middle",
 		"not verified: writes stop abruptly, or leave a lock behind, in: table 70, table 71",
 		"This is not the recommended choice. A rewind cures no known", "tikv-repair "+recover)
 }
