@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
 // A flag or a warning can excuse a wrong row, or a refusal. This file limits each such excuse to
@@ -287,4 +288,40 @@ func (p *person) isDueToGC(name string) bool {
 		})
 	}
 	return false
+}
+
+// hasEmptiedSplit tells whether a store has rows from before a split, and the new region has none
+// of their versions. That region looks like one that tikv-ctl has recreated after a loss, and the
+// old rows like the last copy.
+func (p *person) hasEmptiedSplit() bool {
+	disks := (&verdict{person: p}).readDisks()
+	for _, old := range disks {
+		for _, newer := range disks {
+			for _, r := range newer.replicas {
+				if old.hasOnlyOtherVersions(r.Region, newer.rows) {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
+
+// hasOnlyOtherVersions tells whether a disk has rows of a region from before its split, and none of
+// their versions is among some rows.
+func (d *disk) hasOnlyOtherVersions(r raftstate.Region, theirs rows) (found bool) {
+	if slices.ContainsFunc(d.replicas, func(own replica) bool { return own.ID == r.ID }) {
+		return false
+	}
+	for row, versions := range d.rows {
+		if !(slot{key: row}).in(r) {
+			continue
+		}
+		isShared := func(x version) bool { return slices.Contains(theirs[row], x) }
+		if slices.ContainsFunc(versions, isShared) {
+			return false
+		}
+		found = true
+	}
+	return found
 }

@@ -73,7 +73,8 @@ func (p *person) judgeCheck() {
 // judgeAlarms demands that healthy replicas are not called wrong, and that a cluster without a
 // fault needs no flag.
 func (p *person) judgeAlarms() {
-	if !p.undamaged() {
+	if !p.undamaged() || p.excuses(emptiedSplit,
+		strings.Contains(p.story.String(), " rows-deleted") && p.hasEmptiedSplit()) {
 		return
 	}
 	for _, name := range replicaAlarms {

@@ -46,6 +46,8 @@ var (
 		"the true history confirms a problem with T, or with the age of PD")
 	refusedGarbage = newExcuse("refused-garbage",
 		"a refusal of healthy stores names only versions of T that are garbage")
+	emptiedSplit = newExcuse("emptied-split",
+		"a store has missed a split, and the new region has none of its versions any more")
 	recentGC = newExcuse("recent-gc",
 		"GC has taken a version of the last ten minutes, and no current PD tells that")
 	partialFixture = newExcuse("torn-fixture",
