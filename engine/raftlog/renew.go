@@ -47,13 +47,17 @@ type Renewal struct {
 // If old is a RocksDB instead of raft-engine, the result is an edit that rewrites it as one SST.
 func PlanRenewal(fs fsys.FS, old Store, dir string, replaced []string,
 	needed func(region uint64) uint64, b *Batch, now time.Time) (Edit, error) {
-	expected, err := b.outcomes(old)
-	if err != nil {
-		return nil, err
-	}
 	if s, ok := old.(*dbStore); ok {
+		expected, err := b.outcomes(old)
+		if err != nil {
+			return nil, err
+		}
 		const rewriteAll = true
 		return planRocks(s, b, expected, now, rewriteAll)
+	}
+	expected, err := b.outcomes(trimmedStore{old, needed})
+	if err != nil {
+		return nil, err
 	}
 	r := &Renewal{fs: fs, old: old, b: b, outcomes: expected, dir: dir, version: 1, seq: 1,
 		bytes:    b.Size(),
