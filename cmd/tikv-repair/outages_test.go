@@ -316,6 +316,9 @@ func TestSeedsOfReplicasThatLackOneRecord(t *testing.T) {
 	}
 }
 
+// The new raft store omits the truncated entries, also of a region whose raft state changes.
+func TestSeedOfRenewedRaftStore(t *testing.T) { simulatePinned(t, "young:nolull:1799427587287/1") }
+
 func TestSeedsOfDestroyedRanges(t *testing.T) { simulatePinned(t, "nolull:9010765") }
 
 func TestSeedsOfWrongValuesInDroppedTables(t *testing.T) {
@@ -415,6 +418,7 @@ func TestSeedsOfExcuses(t *testing.T) {
 		"the work on many regions ends a minute before the loss": "young:13400581",
 		"the same, nine minutes before":                          "young:13401071",
 		"two stores have lost their ids":                         "young:nolull:13400286/3",
+		"GC has emptied a region since its split":                "noddl:nolull:1799427587056/1,2,3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

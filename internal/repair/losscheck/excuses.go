@@ -34,7 +34,7 @@ const (
 	// otherRecord: a keeper has another record at the same timestamp, and no majority decides.
 	otherRecord
 	// mayBeDeleted: the rows are old enough for GC, and their table seems dropped, or their store
-	// may have lost their deletion.
+	// may have lost their deletion, or may have missed it in a later region.
 	mayBeDeleted
 )
 
@@ -85,7 +85,7 @@ func (g *checker) findLosses(ctx context.Context, c *comparison, unread bool) (o
 			add(t.rows[lost], seemsDropped || g.mayLackDeletions(c))
 		}
 		if !dropped {
-			add(old, seemsDropped || g.mayLackDeletions(c))
+			add(old, seemsDropped || g.mayLackDeletions(c) || c.hasLaterRegion())
 			add(partly, seemsDropped)
 		}
 		for d, rows := range byDoubt {
@@ -180,6 +180,13 @@ func (k *keeper) lastIndex() uint64 {
 // isOfLaterRegion tells whether k has got the keys of the deleted replica by a split or a merge.
 func (c *comparison) isOfLaterRegion(k *keeper) bool {
 	return k.beforeRepair.Epoch.Version > c.deleted.Epoch.Version
+}
+
+// hasLaterRegion tells whether a keeper has a higher version. Without a row in common, that is a
+// region which tikv-ctl has recreated, or one whose old rows were all deleted after a split.
+func (c *comparison) hasLaterRegion() bool {
+	return c.deleted != nil && slices.ContainsFunc(c.keepers,
+		func(k *keeper) bool { return k.beforeRepair != nil && c.isOfLaterRegion(k) })
 }
 
 // isUpToDate tells whether k is a replica of the same region, and has applied at least as far as
