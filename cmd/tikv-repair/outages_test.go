@@ -283,7 +283,8 @@ func TestSeedsOfHiddenDifferences(t *testing.T) {
 
 func TestSeedsOfReturningHosts(t *testing.T) {
 	simulatePinned(t, "noddl:paste:8930029")
-	simulatePinned(t, "noddl:nolull:paste:7520099/1") // no survivor knows the id of its store
+	simulatePinned(t, "noddl:nolull:paste:7520099/1")       // no survivor knows the id of its store
+	simulatePinned(t, "noddl:nolull:paste:1799427587457/1") // and it is above all known ids
 }
 
 func TestSeedsOfFalseAlarmsInDroppedTables(t *testing.T) {

@@ -36,7 +36,7 @@ func FindReturns(f Facts) (r Returns) {
 		case slices.Contains(f.Last.LivingNodes, n.ID()):
 		case f.hasLostStore(n):
 			r.Stores = append(r.Stores, n)
-		case f.Seen[n].Hindrance() != "" && len(f.Last.FailedStores) > 0 && !f.isReplaced(n):
+		case f.Seen[n].Hindrance() != "" && !f.isReplaced(n):
 			r.Hidden = append(r.Hidden, n)
 		}
 	}

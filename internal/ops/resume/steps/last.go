@@ -10,6 +10,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
+	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/summarize"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -35,7 +36,8 @@ type LastRepair struct {
 	ClusterID   uint64
 	// KeptUntil is the time after which only the lost stores may have commits.
 	KeptUntil mvcc.TS
-	// Highest is the highest store id in the plan. A store that joins later has a higher one.
+	// Highest is a bound on the ids of all stores, also of unknown lost ones. A store that joins
+	// later has a higher id.
 	Highest uint64
 	// InPlace: TiKV has not run since the repair began.
 	InPlace bool
@@ -120,7 +122,8 @@ func lastRepairOf(p *plan.Plan) LastRepair {
 	for _, s := range p.Stores {
 		r.Highest, r.KeptStores = max(r.Highest, s.StoreID), append(r.KeptStores, s.StoreID)
 	}
-	if p.PD == nil {
+	if p.PD == nil { // no survivor may know the lost stores, and a new PD begins above this id
+		r.Highest = max(r.Highest, p.Floors.AllocID+restart.IDMargin)
 		return r
 	}
 	for _, s := range p.PD.Stores {
