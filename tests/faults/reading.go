@@ -294,9 +294,11 @@ func (rd *reader) diff(a, b state) {
 	for _, table := range tables {
 		for id := range int64(ledgerRows) {
 			row := ledgerRow(table, id)
-			before, after := rd.life.history.at(row, a.at), rd.life.history.at(row, b.at)
-			if !rd.life.isDropped(row, b.at) {
-				before, after = a.rows[row], b.rows[row]
+			before, after := a.rows[row], b.rows[row]
+			if rd.life.isDropped(row, a.at) {
+				continue
+			} else if rd.life.isDropped(row, b.at) {
+				before, after = rd.life.history.at(row, a.at), version{}
 			}
 			if before.exists() != after.exists() || before.exists() && before.value != after.value {
 				lines[fmt.Sprintf("t%d %d", table, id)], keys[hexKey(row)] = "changed", "changed"
@@ -378,8 +380,10 @@ func (rd *reader) history(a, b state) {
 		args := []string{"history", "--since", a.at.String(), "--until", b.at.String(), "--table",
 			fmt.Sprint(table)}
 		rd.expect(want, func(out string) map[string]string {
-			if found := historyResult.FindStringSubmatch(out); found != nil {
-				return map[string]string{"written": found[1], "deleted": found[2]}
+			for _, counts := range []*regexp.Regexp{historyResult, historyTable} {
+				if found := counts.FindStringSubmatch(out); found != nil {
+					return map[string]string{"written": found[1], "deleted": found[2]}
+				}
 			}
 			return map[string]string{"written": "0", "deleted": "0"}
 		}, args...)
@@ -395,4 +399,8 @@ func (rd *reader) history(a, b state) {
 	}
 }
 
-var historyResult = regexp.MustCompile(`(\d+) rows? written, (\d+) deleted`)
+// After a DROP, the result has only the sum, and the list of tables has both counts.
+var (
+	historyResult = regexp.MustCompile(`(\d+) rows? written, (\d+) deleted`)
+	historyTable  = regexp.MustCompile(`(?m)^ *shop\.t\d+ +(\d+) +(\d+) `)
+)
