@@ -117,7 +117,10 @@ func (t *tiredPerson) paste(command []string) {
 	t.repairs = append(t.repairs, doneRepair{end: s,
 		statement: func() string { return t.runOn(clone(t.t, before), 0, args).stdout }})
 	for _, i := range slices.Clone(t.given) {
-		if t.namesAsFailed(command, i) {
+		// A store that has lost its id stays, even if the person has named its true id as lost.
+		isRenamed := s.says(t.life.dirs[i] + " has lost its identity: it is store")
+		isLeftOut := slices.Contains(valuesOf(command, "--without"), nodeOf(i))
+		if t.namesAsFailed(command, i) && !isRenamed || isLeftOut {
 			t.giveUp(i)
 		}
 	}
