@@ -260,7 +260,7 @@ func (v *verdict) mayLookPartial(t mvcc.TS) bool { return t < v.life.end || v.is
 // not. Without a current PD, it takes GC to be ten minutes behind, as with TiDB; docs/limits.md
 // names that limit. The GC of a life can be closer.
 func (v *verdict) isUnknownGarbage(t mvcc.TS) bool {
-	assumed := before(v.life.now, gcLife)
+	assumed := before(v.life.newestCommit(), gcLife)
 	return (!v.withPD || v.life.oldPD) && assumed < t && t < v.life.safePoint &&
 		v.hasCollectedAfter(assumed)
 }

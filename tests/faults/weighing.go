@@ -105,7 +105,9 @@ func (v *verdict) judgeChoice() {
 	if o := c.Outage; o != nil && o.Consistent.Cures > 0 && !o.Uncounted {
 		said, truth := o.Consistent, v.costOfRewind(o.ConsistentTS, held)
 		deleted := int(said.Cures + said.Others)
-		if int(said.Cures) > truth.cured+truth.mayCure || deleted < truth.least ||
+		curesMore := int(said.Cures) > truth.cured+truth.mayCure &&
+			!v.excuses(recentGC, v.isUnknownGarbage(v.life.safePoint-1))
+		if curesMore || deleted < truth.least ||
 			deleted > truth.most && !v.excuses(sharedTable, p.after.onlyHeartbeat &&
 				deleted <= truth.most+len(p.served) &&
 				(int(said.Cures) < truth.cured || o.ConsistentTS < v.life.end)) {
