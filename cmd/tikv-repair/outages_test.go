@@ -390,6 +390,7 @@ func TestSeedsOfTiredOperators(t *testing.T) {
 		"a snapshot takes the joined rows away":          "young:tired:13001170",
 		"a snapshot returns after uneven GC":             "young:tired:13001070/1",
 		"a snapshot returns a stale, faulty replica":     "young:nolull:tired:99/2,4",
+		"two stores without ids are mixed up":            "young:nolull:tired:1799427587993/2",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
@@ -399,6 +400,8 @@ func TestSeedsOfReaders(t *testing.T) {
 	for name, seed := range map[string]string{
 		"an idle cluster has no commit after its safe point": "young:nolull:reading:12210029",
 		"only an outdated replica has a dropped table":       "young:nolull:reading:12210399",
+		"a table is dropped after some deletions":            "young:nolull:reading:1799427587972/1,2",
+		"an empty table is filled and dropped":               "young:nolull:reading:1799427587979/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
@@ -419,6 +422,7 @@ func TestSeedsOfExcuses(t *testing.T) {
 		"the work on many regions ends a minute before the loss": "young:13400581",
 		"the same, nine minutes before":                          "young:13401071",
 		"two stores have lost their ids":                         "young:nolull:13400286/3",
+		"unknown GC looks like a second partial transaction":     "young:serving:1799427587866",
 		"GC has emptied a region since its split":                "noddl:nolull:1799427587056/1,2,3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
