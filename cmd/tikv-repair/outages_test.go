@@ -398,10 +398,10 @@ func TestSeedsOfTiredOperators(t *testing.T) {
 
 func TestSeedsOfReaders(t *testing.T) {
 	for name, seed := range map[string]string{
-		"an idle cluster has no commit after its safe point": "young:nolull:reading:12210029",
-		"only an outdated replica has a dropped table":       "young:nolull:reading:12210399",
-		"a table is dropped after some deletions":            "young:nolull:reading:1799427587972/1,2",
-		"an empty table is filled and dropped":               "young:nolull:reading:1799427587979/1",
+		"no commit is after the safe point":            "young:nolull:reading:12210029",
+		"only an outdated replica has a dropped table": "young:nolull:reading:12210399",
+		"a table is dropped after some deletions":      "young:nolull:reading:1799427587972/1,2",
+		"an empty table is filled and dropped":         "young:nolull:reading:1799427587979/1",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
@@ -412,18 +412,18 @@ func TestSeedsOfReaders(t *testing.T) {
 func TestSeedsOfExcuses(t *testing.T) {
 	fixtures.Long(t)
 	for name, seed := range map[string]string{
-		"a flag is left from a T that the operator has given up": "12601451",
-		"the only survivor has an undecodable region record":     "12600840",
-		"a value without a version differs":                      "young:nolull:tired:13001465/1,3",
-		"GC is one minute behind, and nobody tells that":         "12600726",
-		"no raft log refutes the wrong value of a majority":      "tired:42",
-		"GC has left a row of a dropped table without its value": "reading:12210021/1,2,3,4",
-		"a rollback differs, beside an outdated version":         "young:nolull:13400634/3",
-		"the work on many regions ends a minute before the loss": "young:13400581",
-		"the same, nine minutes before":                          "young:13401071",
-		"two stores have lost their ids":                         "young:nolull:13400286/3",
-		"unknown GC looks like a second partial transaction":     "young:serving:1799427587866",
-		"GC has emptied a region since its split":                "noddl:nolull:1799427587056/1,2,3",
+		"a flag is left from an abandoned T":                "12601451",
+		"the survivor has a bad region record":              "12600840",
+		"a value without a version differs":                 "young:nolull:tired:13001465/1,3",
+		"GC is one minute behind, and nobody tells that":    "12600726",
+		"no raft log refutes the wrong value of a majority": "tired:42",
+		"GC has left a dropped row without its value":       "reading:12210021/1,2,3,4",
+		"a rollback differs, beside an old version":         "young:nolull:13400634/3",
+		"many regions fall idle a minute early":             "young:13400581",
+		"the same, nine minutes before":                     "young:13401071",
+		"two stores have lost their ids":                    "young:nolull:13400286/3",
+		"unknown GC looks like a partial transaction":       "young:serving:1799427587866",
+		"GC has emptied a region since its split":           "noddl:nolull:1799427587056/1,2,3",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
