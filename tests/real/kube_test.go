@@ -197,8 +197,12 @@ func (p *pods) loseMajority() string {
 	if now := p.Describe(p.T); now != p.before || len(p.takeStarts()) > 0 {
 		p.Fatal("check has changed the cluster:", now)
 	}
-	command := checked.Command("recover")
-	if !strings.Contains(command, "--to-ts") {
+	return withRewind(checked.Command("recover"))
+}
+
+// withRewind adds the rewind to a recover that keeps all commits.
+func withRewind(command string) string {
+	if strings.HasPrefix(command, "recover") && !strings.Contains(command, "--to-ts") {
 		command += " --to-ts consistent"
 	}
 	return command
@@ -246,7 +250,7 @@ func toolIsKilled(p *pods) {
 			p.Log("runs:", round+1)
 			break
 		}
-		command = p.person.AskStatus(p.name())
+		command = withRewind(p.person.AskStatus(p.name()))
 	}
 	p.believeBackup(p.kvs[0])
 	p.judge()
