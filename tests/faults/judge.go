@@ -73,17 +73,19 @@ func (p *person) judgeCheck() {
 // judgeAlarms demands that healthy replicas are not called wrong, and that a cluster without a
 // fault needs no flag.
 func (p *person) judgeAlarms() {
-	if !p.undamaged() || p.excuses(emptiedSplit,
-		strings.Contains(p.story.String(), " rows-deleted") && p.hasEmptiedSplit()) {
+	if !p.undamaged() {
 		return
 	}
+	looksRecreated := p.excuses(emptiedSplit,
+		strings.Contains(p.story.String(), " rows-deleted") && p.hasEmptiedSplit())
 	for _, name := range replicaAlarms {
 		if strings.Contains(p.story.String(), " "+name) &&
+			(name != "rows-deleted" || !looksRecreated) &&
 			!p.excuses(refusedGarbage, p.isDueToGC(name)) {
 			p.find(falseAlarm, "%s among healthy replicas", name)
 		}
 	}
-	if len(p.landed) > 0 {
+	if len(p.landed) > 0 || looksRecreated {
 		return
 	}
 	if p.flagged() {
