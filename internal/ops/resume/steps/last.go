@@ -28,8 +28,7 @@ type LastRepair struct {
 	// LostNodes and FailedStores are those of the plan.
 	LostNodes    []string
 	FailedStores []uint64
-	// KeptStores are the stores that the plan has repaired. It is nil in the note of an older
-	// release.
+	// KeptStores are the stores that the plan has repaired; nil if the note does not name them.
 	KeptStores []uint64 `json:",omitempty"`
 	// LivingNodes are the lost stores that have answered during the repair.
 	LivingNodes []string
