@@ -106,10 +106,10 @@ func (v *verdict) mayLackEntries(store int) bool {
 		func(b blow) bool { return b.store == store && !b.changesRow() })
 }
 
-// commonEnd returns the first time at which the work on many regions of a survivor ends within
-// seconds; mvcc.MaxTS if there is none. The disk then looks as if a link had broken.
+// commonEnd returns the first time at which the work on many of the busy regions of a survivor ends
+// within seconds; mvcc.MaxTS if there is none. The disk then looks as if a link had broken.
 func (v *verdict) commonEnd() mvcc.TS {
-	const many = 8 // as in docs/internals/consistency.md
+	const many, share = 8, 4 // as in docs/internals/consistency.md
 	lasts := map[int][]mvcc.TS{}
 	for _, h := range v.holdings() {
 		if last := h.lastBefore(mvcc.MaxTS); last >= before(v.life.now, longestPause) {
@@ -119,9 +119,11 @@ func (v *verdict) commonEnd() mvcc.TS {
 	first := mvcc.MaxTS
 	for _, ends := range lasts {
 		slices.Sort(ends)
-		for i := 0; i+many <= len(ends); i++ {
-			if before(ends[i+many-1], mostWithoutLag) <= ends[i] {
-				first = min(first, ends[i])
+		for i, end := range ends {
+			busy := ends[i:]
+			n := max(many, (len(busy)+share-1)/share)
+			if n <= len(busy) && before(busy[n-1], mostWithoutLag) <= end {
+				first = min(first, end)
 			}
 		}
 	}
