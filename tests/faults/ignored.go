@@ -83,7 +83,7 @@ func (p *person) judgePrintedCure(refusal string) {
 	}
 	s := p.runOn(clone(p.t, p.mem), 0, append(strings.Fields(found[1]), "--dry-run"))
 	asksForID := s.says("--failed-stores")
-	if s.status > 1 && !p.excuses(twinStores, asksForID && p.countIdentities() < len(p.given)-1) {
+	if s.status > 1 && !p.excuses(twinStores, asksForID && len(p.withoutIdentity()) > 1) {
 		p.find(noCure, "it ends with %d: %.300s", s.status, s.lastError())
 	}
 }

@@ -243,23 +243,20 @@ func (p *person) excusesMissingID(checked screen) bool {
 
 // hasClusterID tells whether the id of the cluster can still be read from PD or a given store.
 // Otherwise no command can be printed: the operator has to find that id in a log.
-func (p *person) hasClusterID() bool { return p.withPD || p.countIdentities() > 0 }
+func (p *person) hasClusterID() bool { return p.withPD || len(p.withoutIdentity()) < len(p.given) }
 
-// countIdentities counts the given stores whose record with the ids can be read.
-func (p *person) countIdentities() (n int) {
-	for _, i := range p.given {
+// withoutIdentity returns the given stores whose record with the ids cannot be read.
+func (p *person) withoutIdentity() []int {
+	return slices.DeleteFunc(slices.Clone(p.given), func(i int) bool {
 		o := scan.Options{NoRaft: true, NoRegions: true}.PastDamage()
 		o.Overrides.NoRaft = true
 		s, err := scan.Open(p.store(i).fs(), p.life.dirs[i], o)
 		if err != nil {
-			continue
+			return false
 		}
-		if s.Ident.ClusterID != 0 {
-			n++
-		}
-		s.Close()
-	}
-	return n
+		defer s.Close()
+		return s.Ident.ClusterID != 0
+	})
 }
 
 // giveUp takes a store out of the cluster.

@@ -107,7 +107,7 @@ func (t *tiredPerson) remember(s screen) (commands [][]string) {
 
 // paste runs a printed command, and answers its question.
 func (t *tiredPerson) paste(command []string) {
-	before := clone(t.t, t.mem)
+	before, nameless := clone(t.t, t.mem), t.withoutIdentity()
 	s := t.run(append(slices.Clip(command), "--yes")...)
 	t.remember(s)
 	if s.status != 0 || command[0] != "recover" {
@@ -116,9 +116,10 @@ func (t *tiredPerson) paste(command []string) {
 	args := append(slices.Clip(command), "--dry-run", "--json")
 	t.repairs = append(t.repairs, doneRepair{end: s,
 		statement: func() string { return t.runOn(clone(t.t, before), 0, args).stdout }})
+	stillNameless := t.withoutIdentity()
 	for _, i := range slices.Clone(t.given) {
-		// A store that has lost its id stays, even if the person has named its true id as lost.
-		isRenamed := s.says(t.life.dirs[i] + " has lost its identity: it is store")
+		// A store that has got a new id stays, even if the person has named its true id as lost.
+		isRenamed := slices.Contains(nameless, i) && !slices.Contains(stillNameless, i)
 		isLeftOut := slices.Contains(valuesOf(command, "--without"), nodeOf(i))
 		if t.namesAsFailed(command, i) && !isRenamed || isLeftOut {
 			t.giveUp(i)
