@@ -61,7 +61,7 @@ func Find(ctx context.Context, stores []rpc.Client, o Options) (*Limits, error) 
 }
 
 // checkSameCluster returns a usage error if the stores and PD are not of one cluster, or if a store
-// is given twice.
+// is given twice. It also refuses a store that has lost its ids.
 func checkSameCluster(surveys []*survey, pd *report.PDReport) error {
 	dirs := map[uint64]string{}
 	for _, s := range surveys {
@@ -71,6 +71,10 @@ func checkSameCluster(surveys []*survey, pd *report.PDReport) error {
 				Advice: hint.Words("specify the stores of one cluster, each once, and its PD")}
 		}
 		switch first := surveys[0]; {
+		case s.StoreID == 0:
+			return &errs.Error{Class: errs.ErrCorrupt, Op: "find what limits T", Path: s.Dir,
+				Reason: "the id of this store cannot be read",
+				Advice: hint.Say("`check %D`", s.Dir)}
 		case s.ClusterID != first.ClusterID:
 			return bad("it belongs to cluster %d, %s to %d", s.ClusterID, first.Dir,
 				first.ClusterID)

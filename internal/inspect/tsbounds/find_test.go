@@ -423,6 +423,15 @@ func TestLimitsOfStrangers(t *testing.T) {
 	}
 }
 
+func TestLimitsOfAStoreWithoutIDs(t *testing.T) {
+	nameless := openAll(t, "single-default")[0]
+	nameless.Ident.ClusterID, nameless.Ident.StoreID = 0, 0
+	_, err := findIn(t.Context(), []*scan.Store{nameless}, nil)
+	if !errors.Is(err, errs.ErrCorrupt) || errs.Next(err) != "tikv-repair check /data" {
+		t.Errorf("%v; next: %s", err, errs.Next(err))
+	}
+}
+
 // However many prewrites the logs hold, those that began last are remembered, and the floor says
 // from when on.
 func TestLoggedIsBounded(t *testing.T) {
