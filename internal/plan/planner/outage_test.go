@@ -135,6 +135,7 @@ func TestCuresAreEstimatedOnlyWhereNoLogReaches(t *testing.T) {
 			mvcc.Peeked{Type: mvcc.WritePut, StartTS: commit - 1})
 	}
 	const logsReach, shortLog = 10 * time.Minute, 11 * time.Second
+	const usualLog, newLog = 2500 * time.Millisecond, 1010 * time.Millisecond
 	for name, c := range map[string]struct {
 		proven  int
 		logHas  time.Duration
@@ -143,6 +144,8 @@ func TestCuresAreEstimatedOnlyWhereNoLogReaches(t *testing.T) {
 	}{
 		"the log shows that the other writes had one row": {11, logsReach, true, 11},
 		"the log has only the last ten seconds":           {11, shortLog, true, 11 + 10*29},
+		"the log was truncated 1.5 s before":              {6, usualLog, true, 6 + 5*199},
+		"a moment counts as half a second":                {3, newLog, true, 3 + 2*599},
 		"one transaction shows no rate":                   {1, shortLog, true, 1},
 		"the replica may have been idle":                  {11, shortLog, false, 11},
 		"no more than have committed during the lag":      {101, shortLog, true, 101 + 1500},

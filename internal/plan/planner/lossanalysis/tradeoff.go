@@ -108,7 +108,9 @@ func (la *Analysis) countKnownCures(t mvcc.TS) int64 { return int64(len(la.findC
 // them, each partial transaction in that log stands for 19 earlier ones. A single one shows no
 // rate, so the one with the largest share is left out. All have committed in (since, until].
 func (la *Analysis) estimateHiddenCures(t mvcc.TS) (n int64, since, until mvcc.TS) {
-	const leastCovered = 3 * time.Second // how often TiKV truncates a log, by default
+	// TiKV truncates a busy log every 3 seconds, so most logs cover less than that. But a few steps
+	// of PD's clock, of 50 ms each, show no rate.
+	const leastCovered = 500 * time.Millisecond
 	cures, lagEnds := la.findCures(t), map[*decide.AssignedRange]mvcc.TS{}
 	for _, missed := range cures {
 		lagEnds[missed.Assigned] = max(lagEnds[missed.Assigned], missed.CommitTS)
