@@ -49,9 +49,17 @@ func TestEndOfResumeKeepsLossAndRisks(t *testing.T) {
 		r.Left = append(r.Left, restart.Step{What: strings.Repeat("Reload a sink. ", 8),
 			Commands: []string{"tiup cdc"}})
 	}
-	r.Left = append(r.Left, restart.Step{Kind: restart.KindCounters, Commands: []string{"ALTER"}})
-	if out := show(); !strings.Contains(out, "$ ALTER") {
+	r.Left = append(r.Left, restart.Step{Kind: restart.KindCounters, Commands: []string{"ALTER;"}})
+	if out := show(); !strings.Contains(out, " ALTER;") {
 		t.Errorf("an urgent step has no command:\n%s", out)
+	}
+}
+
+func TestOnlyLinesOfShellHaveAPrompt(t *testing.T) {
+	out := RestartDoc([]restart.Step{{What: "Check", Commands: []string{
+		"ADMIN CHECK TABLE `shop`.`halt`;", "echo 'DO 1;' | mysql"}}}).Text(term.Format{})
+	if strings.Contains(out, "$ ADMIN") || !strings.Contains(out, "$ echo") {
+		t.Error(out)
 	}
 }
 

@@ -71,7 +71,10 @@ func addStepDetails(d *term.Doc, p restart.Step) {
 		d.Line("$ %s", p.Run)
 	} else {
 		for _, c := range p.Commands {
-			d.Verbatim("$ " + c)
+			if !restart.IsSQL(c) { // a shell would run the `name` of a table
+				c = "$ " + c
+			}
+			d.Verbatim(c)
 		}
 	}
 	if p.Done != "" {

@@ -72,6 +72,10 @@ type Step struct {
 	Tables []string `json:"tables,omitempty"`
 }
 
+// IsSQL tells whether one of the Commands of a step is for TiDB, and not for a shell. Only those
+// end with a semicolon.
+func IsSQL(command string) bool { return strings.HasSuffix(command, ";") }
+
 // LeadToService tells whether some steps give stopped servers back to their supervisor.
 func LeadToService(steps []Step) bool {
 	return slices.ContainsFunc(steps, func(s Step) bool { return s.EnablesUnits || s.RunsResume })
