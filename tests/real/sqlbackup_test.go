@@ -48,7 +48,8 @@ func TestSQLBackups(t *testing.T) {
 	}
 	page, err := os.ReadFile(c.path("page.html"))
 	check(t, err)
-	for _, shown := range []string{asJSON, string(page), c.run(0, reset...)} {
+	verbose := c.run(0, append(reset, "--verbose")...)
+	for _, shown := range []string{asJSON, string(page), verbose} {
 		if !strings.Contains(shown, "nightly-pitr") || strings.Contains(shown, "secret-log") ||
 			!strings.Contains(shown, tasks[0].Checkpoint.String()) {
 			c.Errorf("want the task and its checkpoint, and not its storage:\n%s", shown)
