@@ -283,6 +283,7 @@ var simWanted = []string{"clean stop", "stores lost", "power failure", "lying di
 var simRare = []int64{
 	5479,   // a replica without its log stays beside a voter that lags: no leader
 	6505,   // two learners wait for a snapshot, and one skips a PrepareMerge: they are no rivals
+	95759,  // only one voter knows that the longest log is that of a removed peer: no leader
 	516120, // a merge takes in a replica with gaps on one of the stores of a rewind
 	517089, // a merge counts on log entries that a lying disk has lost
 }
@@ -322,9 +323,9 @@ func TestSimulator(t *testing.T) {
 	})
 	for _, fs := range causes {
 		f := simShrink(fs)
-		t.Errorf("%d of %d clusters. The smallest: go test ./plan -run 'TestSimulator$' "+
-			"-sim-seed %d "+
-			"-sim-steps %d\n%v\n%s", len(fs), len(seeds), f.seed, f.steps, f.err, f.story)
+		t.Errorf("%d of %d clusters. The smallest: go test ./internal/plan/planner "+
+			"-run 'TestSimulator$' -sim-seed %d -sim-steps %d\n%v\n%s",
+			len(fs), len(seeds), f.seed, f.steps, f.err, f.story)
 	}
 }
 

@@ -45,7 +45,8 @@ func (ch *clusterHealth) canWinElection(g *RegionReplicas, candidate *report.Pee
 			return true // TiKV creates an empty replica, which votes for every candidate
 		}
 		// A voter does not listen to a candidate with an older epoch that is not in its peer list.
-		return voter.ListensTo(candidate) && compareEnd(voter, candidate) <= 0
+		return voter.ListensTo(candidate) && !ch.replicas.willRemove(voter, candidate) &&
+			compareEnd(voter, candidate) <= 0
 	}
 	return replicastate.Quorum(ch.replicas.committedDescriptor(candidate), grantsVote)
 }
@@ -99,6 +100,14 @@ func (rs *replicaSet) knowsRemoval(p *report.PeerReport) bool {
 	afterCommit := rs.committedDescriptor(p)
 	_, listed := afterCommit.PeerOn(p.StoreID)
 	return !listed
+}
+
+// willRemove tells whether the committed log entries of p take another replica out of its peer
+// list.
+func (rs *replicaSet) willRemove(p, other *report.PeerReport) bool {
+	_, isListed := p.Region.PeerOn(other.StoreID)
+	_, staysListed := rs.committedDescriptor(p).PeerOn(other.StoreID)
+	return isListed && !staysListed
 }
 
 // canBeCreated tells whether a raft message with the sender's epoch would create the replica of a
