@@ -89,7 +89,7 @@ func (c *simCluster) compact(p *simPeer) {
 		return
 	}
 	for _, o := range c.replicas(p.region) {
-		if o.preparing() {
+		if o.preparing() || o.preparesAfter(p.applied) {
 			return
 		}
 	}
@@ -99,8 +99,11 @@ func (c *simCluster) compact(p *simPeer) {
 }
 
 // preparing tells whether a merge into another region waits in the log.
-func (p *simPeer) preparing() bool {
-	return slices.ContainsFunc(p.log[min(p.applied, p.last())-simBase:], func(e *simEntry) bool {
+func (p *simPeer) preparing() bool { return p.preparesAfter(p.applied) }
+
+// preparesAfter tells whether the log has such a merge after an index.
+func (p *simPeer) preparesAfter(index uint64) bool {
+	return slices.ContainsFunc(p.log[min(index, p.last())-simBase:], func(e *simEntry) bool {
 		return e.admin != nil && e.admin.Type == raftstate.AdminPrepareMerge
 	})
 }
