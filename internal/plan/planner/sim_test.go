@@ -283,6 +283,11 @@ var simWanted = []string{"clean stop", "stores lost", "power failure", "lying di
 var simRare = []int64{
 	5479,   // a replica without its log stays beside a voter that lags: no leader
 	6505,   // two learners wait for a snapshot, and one skips a PrepareMerge: they are no rivals
+	48514,  // a learner keeps a PrepareMerge from before the repair
+	64202,  // a store returns with splits, in whose place the others have committed writes
+	64577,  // a PrepareMerge raises the version like tikv-ctl's recreate-region
+	74916,  // only damaged replicas have applied a merge, and have the last rows of its source
+	84842,  // only a deleted replica has applied the removal of another deleted one
 	95759,  // only one voter knows that the longest log is that of a removed peer: no leader
 	516120, // a merge takes in a replica with gaps on one of the stores of a rewind
 	517089, // a merge counts on log entries that a lying disk has lost

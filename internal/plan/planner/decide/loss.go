@@ -23,6 +23,10 @@ import (
 func (cp *changePlanner) noteLostEntries(g *RegionReplicas) plan.RegionLoss {
 	cp.noteUnknownWrites(g)
 	lost, remarks := cp.findLostEntries(g)
+	if entries := cp.findSplitOffByFork(g); entries != nil {
+		lost = append(lost, *entries)
+		cp.notes.Lose(spanOf(g.best.Region), plan.FatePossible, replicastate.LossDeleted)
+	}
 	result := plan.RegionLoss{Entries: lost, Notes: append(rivalNotes(g), remarks...)}
 	switch {
 	case len(lost) > 0:
@@ -35,6 +39,21 @@ func (cp *changePlanner) noteLostEntries(g *RegionReplicas) plan.RegionLoss {
 		result.Certainty = loss.None
 	}
 	return result
+}
+
+// findSplitOffByFork returns the entries of the kept log since another replica has committed
+// different ones, if newer regions have won keys of g. They can stem from a split of that replica,
+// and then lack the writes of these entries. Otherwise the result is nil.
+func (cp *changePlanner) findSplitOffByFork(g *RegionReplicas) *plan.LostEntries {
+	for _, p := range g.Peers {
+		lastCommitted, _ := p.CommittedEnd()
+		lastShared, forked := findFork(g.best, p, min(lastCommitted, g.Outcome.Index))
+		if forked && cp.health.supersedingRegion(g) != nil {
+			return lostRange(g.best, lastShared, g.Outcome.Index,
+				"regions that another history has split off get keys of them")
+		}
+	}
+	return nil
 }
 
 // noteUnknownWrites adds two possible losses without known entries to the loss statement. They do

@@ -2,6 +2,7 @@ package decide
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -136,12 +137,20 @@ func (ch *clusterHealth) preparedMerge(p *report.PeerReport) (minIndex uint64,
 		minIndex, peers = m.MinIndex, p.Region.Peers
 	}
 	for _, e := range p.EntriesAbove(p.Applied) {
-		if e.Admin != nil && e.Admin.Type == raftstate.AdminPrepareMerge {
+		// TiKV refuses an entry from before a repair.
+		isOutdated := e.Epoch.ConfVer+raftstate.EpochMargin <= p.Region.Epoch.ConfVer
+		if e.Admin != nil && e.Admin.Type == raftstate.AdminPrepareMerge && !isOutdated {
 			regionAtEntry, _ := ch.replicas.follow(p).region(p, e.First)
 			minIndex, peers = e.Admin.MinIndex, regionAtEntry.Peers
 		}
 	}
 	return minIndex, peers
+}
+
+// wasMerged tells whether a store has finished the merge of a region into another one.
+func (in *Input) wasMerged(region uint64) bool {
+	return slices.ContainsFunc(in.tombstonesOf(region),
+		func(t report.Tombstone) bool { return t.Merged })
 }
 
 // whyMergeLacksLog returns a reason if a replica that is being merged lacks log entries from

@@ -85,7 +85,7 @@ func (km *keyMap) mayTakeKeysBack(old, top *candidateRange) bool {
 func (km *keyMap) beganEmpty(top, old *candidateRange) bool {
 	// top has inherited the rows if it is the child of an unapplied split, is the same region as
 	// old, or is tied to old by an unfinished merge (inOneMergeTeam).
-	if top.isSplitChild || top.Survivors == old.Survivors ||
+	if top.isSplitChild || top.Survivors == old.Survivors || top.region.ID == old.region.ID ||
 		km.replicas.inOneMergeTeam(top.Survivors, old.Survivors) {
 		return false
 	}
@@ -100,9 +100,7 @@ func (km *keyMap) beganEmpty(top, old *candidateRange) bool {
 		return true
 	}
 	confVerReset := newer.ConfVer == 1 && older.ConfVer > 1
-	merged := func(t report.Tombstone) bool { return t.Merged }
-	return confVerReset && top.Survivors.id > old.Survivors.id &&
-		!slices.ContainsFunc(km.tombstonesOf(old.Survivors.id), merged)
+	return confVerReset && top.Survivors.id > old.Survivors.id && !km.wasMerged(old.Survivors.id)
 }
 
 // reassignRanges chooses between each challenged candidate and the runners-up for its keys. It

@@ -44,7 +44,7 @@ func (cp *changePlanner) findRowSources(kept *report.PeerReport, afterLog outcom
 	}
 	gaps := cp.replicas.gapSpans(kept, afterLog, keyRange, anyCF)
 	firstLost := cp.firstLostEntry(kept)
-	lacksEntries := firstLost != 0 || cp.givesUpMerge(keyRange)
+	lacksEntries := firstLost != 0 || cp.givesUpMerge(keyRange) || cp.wasMerged(kept.RegionID)
 	if len(gaps) == 0 && !lacksEntries {
 		return nil
 	}

@@ -53,12 +53,12 @@ func (ch *clusterHealth) findWhyUnhealthy(g *RegionReplicas) (plan.CauseKind, st
 // whyRaftCannotRecover is findWhyUnhealthy for replicas that form one raft group, but may be too
 // few or too different.
 func (ch *clusterHealth) whyRaftCannotRecover(g *RegionReplicas) (plan.CauseKind, string) {
-	applied := ch.Latest(g.Peers) // the newest descriptor that a replica has applied
-	latest := descriptorInForce(g, applied)
-	// If the plan deletes a replica, the applied configuration needs a majority, too.
-	if latest != applied {
-		why := ch.whyTooFewVoters(g, applied)
-		if why != "" && slices.ContainsFunc(g.Peers, ch.mustDelete) {
+	latest := descriptorInForce(g, ch.Latest(g.Peers))
+	// If the plan deletes a replica, the configuration that the others have applied needs a
+	// majority, too.
+	staying := slices.DeleteFunc(slices.Clone(g.Peers), ch.mustDelete)
+	if len(staying) > 0 && len(staying) < len(g.Peers) {
+		if why := ch.whyTooFewVoters(g, ch.Latest(staying)); why != "" {
 			return plan.CauseNoQuorum, why
 		}
 	}
