@@ -286,7 +286,9 @@ var simRare = []int64{
 	48514,  // a learner keeps a PrepareMerge from before the repair
 	64202,  // a store returns with splits, in whose place the others have committed writes
 	64577,  // a PrepareMerge raises the version like tikv-ctl's recreate-region
+	73734,  // a lagging replica has yet to apply the rollback of its merge
 	74916,  // only damaged replicas have applied a merge, and have the last rows of its source
+	81239,  // only a log with an unreadable end has entries of the last term
 	84842,  // only a deleted replica has applied the removal of another deleted one
 	95759,  // only one voter knows that the longest log is that of a removed peer: no leader
 	516120, // a merge takes in a replica with gaps on one of the stores of a rewind

@@ -51,7 +51,7 @@ func (in *Input) strandedWrite(p *report.PeerReport, peers []*report.PeerReport)
 // mayLoseAcked tells whether the entries of p up to end may be committed, and raft may lose them.
 func (in *Input) mayLoseAcked(p *report.PeerReport, peers []*report.PeerReport, end uint64) bool {
 	g := &RegionReplicas{Peers: peers}
-	return in.raftMayLoseEntries(g, p) && !anyLogEndsAfterTerm(peers, termAtLogEnd(p)) &&
+	return in.raftMayLoseEntries(g, p) && !anyLogEndsAfterTerm(peers, newestTerm(p)) &&
 		in.majorityMayHaveLogged(g, p, end)
 }
 
@@ -78,10 +78,12 @@ func (in *Input) mayBeWiped(g *RegionReplicas, q raftstate.Peer) bool {
 // which of the older entries to keep.
 func anyLogEndsAfterTerm(peers []*report.PeerReport, term uint64) bool {
 	return slices.ContainsFunc(peers, func(p *report.PeerReport) bool {
-		_, endTerm := p.LogEnd()
-		return endTerm > term
+		return newestTerm(p) > term
 	})
 }
+
+// newestTerm is the term at the end of the log of p, or that of its data if that end is unreadable.
+func newestTerm(p *report.PeerReport) uint64 { return max(termAtLogEnd(p), p.AppliedTerm) }
 
 // majorityMayHaveLogged tells whether a majority has the entries of p up to end, or may have had
 // them before the damage.

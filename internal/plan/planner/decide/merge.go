@@ -139,9 +139,13 @@ func (ch *clusterHealth) preparedMerge(p *report.PeerReport) (minIndex uint64,
 	for _, e := range p.EntriesAbove(p.Applied) {
 		// TiKV refuses an entry from before a repair.
 		isOutdated := e.Epoch.ConfVer+raftstate.EpochMargin <= p.Region.Epoch.ConfVer
-		if e.Admin != nil && e.Admin.Type == raftstate.AdminPrepareMerge && !isOutdated {
+		switch {
+		case e.Admin == nil || isOutdated:
+		case e.Admin.Type == raftstate.AdminPrepareMerge:
 			regionAtEntry, _ := ch.replicas.follow(p).region(p, e.First)
 			minIndex, peers = e.Admin.MinIndex, regionAtEntry.Peers
+		case e.Admin.Type == raftstate.AdminRollbackMerge && e.First <= p.Commit:
+			minIndex, peers = 0, nil
 		}
 	}
 	return minIndex, peers
