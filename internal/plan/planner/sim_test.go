@@ -290,6 +290,7 @@ var simRare = []int64{
 	74916,  // only damaged replicas have applied a merge, and have the last rows of its source
 	81239,  // only a log with an unreadable end has entries of the last term
 	84842,  // only a deleted replica has applied the removal of another deleted one
+	88315,  // a region that was never repaired merges into one that was
 	95759,  // only one voter knows that the longest log is that of a removed peer: no leader
 	516120, // a merge takes in a replica with gaps on one of the stores of a rewind
 	517089, // a merge counts on log entries that a lying disk has lost

@@ -149,6 +149,16 @@ func (join *rowJoin) logAddsWrites(p *report.PeerReport) bool {
 
 func hasVersions(g report.LogGroup) bool { return g.Write != nil && g.Write.Versions > 0 }
 
+// predatesRepair tells whether an earlier repair has replaced p. The source of an unfinished merge
+// has an epoch of its own, so it is compared with its own region, and not with the kept replica.
+func (cp *changePlanner) predatesRepair(p, kept *report.PeerReport) bool {
+	own, keptRegion := cp.replicas.survivorsOf(p.RegionID), cp.replicas.survivorsOf(kept.RegionID)
+	if own != keptRegion && own.best != nil && cp.replicas.inOneMergeTeam(own, keptRegion) {
+		return missedRepairOf(p, own.best)
+	}
+	return missedRepairOf(p, kept)
+}
+
 // replicasWithRows returns the replicas that may have rows in join.spans, in their data or their
 // logs. That includes a replica that the plan cannot keep, unless the operator has discarded it.
 // It leaves out a replica from before an earlier repair: its rows may have been deleted since.
@@ -158,7 +168,7 @@ func (cp *changePlanner) replicasWithRows(join *rowJoin) (out []*report.PeerRepo
 		// The kept replica is a source, too, if its log goes on after the entries that it applies.
 		canAdd := p != join.kept || end > join.afterLog.Index
 		trusted := p.Usable && !cp.replicas.isDiscarded(p) && !cp.isGivenUp(p) &&
-			!missedRepairOf(p, join.kept)
+			!cp.predatesRepair(p, join.kept)
 		if canAdd && trusted && !slices.Contains(out, p) {
 			out = append(out, p)
 		}
