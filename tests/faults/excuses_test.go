@@ -294,9 +294,9 @@ func TestExcuseOfRecentGC(t *testing.T) {
 	}
 	garbage, visible := version{commit: minute(1)}, version{commit: minute(2)}
 	for _, c := range []struct {
-		now, collected   mvcc.TS
-		stored           []version
-		hasPD, isExcused bool
+		newest, collected mvcc.TS
+		stored            []version
+		hasPD, isExcused  bool
 	}{{minute(5), minute(3), []version{visible}, false, true},
 		{minute(5), minute(3), []version{visible}, true, false},
 		{minute(5), minute(3), []version{visible, garbage}, false, false},
@@ -305,7 +305,8 @@ func TestExcuseOfRecentGC(t *testing.T) {
 		{minute(12), minute(3), []version{visible}, false, false}} {
 		h := newHearing(t)
 		h.life.history, h.life.safePoint = rows{row1: {visible, garbage}}, minute(3)
-		h.life.now, h.life.stores = c.now, []storeLife{{collectsUpTo: c.collected}}
+		h.life.history[row2] = []version{{commit: c.newest}}
+		h.life.now, h.life.stores = minute(60), []storeLife{{collectsUpTo: c.collected}}
 		h.given, h.withPD = []int{0}, c.hasPD
 		h.addDisk(1, rows{row1: c.stored})
 		if h.isUnknownGarbage(h.life.safePoint-1) != c.isExcused {
