@@ -44,7 +44,7 @@ func (ch *clusterHealth) canWinElection(g *RegionReplicas, candidate *report.Pee
 		if voter == nil {
 			return true // TiKV creates an empty replica, which votes for every candidate
 		}
-		// A voter does not listen to a candidate with an older epoch that is not in its peer list.
+		// A voter does not listen to a candidate that it has removed, or removes when it starts.
 		return voter.ListensTo(candidate) && !ch.replicas.willRemove(voter, candidate) &&
 			compareEnd(voter, candidate) <= 0
 	}
