@@ -154,6 +154,7 @@ func TestSeedsOfPartialOutages(t *testing.T) {
 		"an article has a table of its own":                 "young:weighing:13000173/3",
 		"a rewind deletes tears that it does not cure":      "young:weighing:13000190",
 		"all commits of a lag have their proof":             "young:weighing:13000463",
+		"GC has deleted the records of commits after T":     "weighing:14100023",
 	} {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}

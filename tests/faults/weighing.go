@@ -153,7 +153,9 @@ func (v *verdict) costOfRewind(t mvcc.TS, held map[mvcc.TS]bool) (c cost) {
 				if x.commit <= v.life.end && !slices.ContainsFunc(v.readDisks(), hasIt) {
 					incomplete[x.start] = true
 				}
-			case x.commit <= v.life.end:
+			// A record that GC has deleted stays in the files until a compaction.
+			case x.commit <= v.life.end, x.commit <= v.life.safePoint &&
+				(x.deleted || x != v.life.history.at(row, v.life.safePoint)):
 				maybeLogged[x.start] = true
 			}
 		}
