@@ -67,6 +67,12 @@ func TestOutagesWithAHotRow(t *testing.T) {
 	simulate(t, fmt.Sprint("hot:1-", fixtures.Sample(6, 60)))
 }
 
+// TestOutagesWithAShortLog plays outages in which check must estimate the cures of a rewind.
+func TestOutagesWithAShortLog(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("shortlog:1-", fixtures.Sample(6, 30)))
+}
+
 // TestOutagesWithIDs plays outages of a TiDB that gives out ids.
 func TestOutagesWithIDs(t *testing.T) {
 	fixtures.Long(t)

@@ -209,6 +209,29 @@ func (c *Changes) Count() (n Counts) {
 	return n
 }
 
+// ListAlike returns, by the start_ts of a transaction, the sorted commit_ts of all that are like
+// it: those that have written the least busy of its tables. Tables with only a sample do not count.
+func (c *Changes) ListAlike() map[mvcc.TS][]mvcc.TS {
+	alike := map[mvcc.TS][]mvcc.TS{}
+	for _, id := range slices.Sorted(maps.Keys(c.Tables)) {
+		t := c.Tables[id]
+		if t.Level > 0 {
+			continue
+		}
+		var commits []mvcc.TS
+		for _, x := range t.ByID {
+			commits = append(commits, x.CommitTS)
+		}
+		slices.Sort(commits)
+		for start := range t.ByID {
+			if alike[start] == nil || len(commits) < len(alike[start]) {
+				alike[start] = commits
+			}
+		}
+	}
+	return alike
+}
+
 // sampledTxn is a transaction that stands for 2^level of them.
 type sampledTxn struct {
 	change

@@ -96,6 +96,8 @@ func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd, after aftermath)
 			writes := []rowWrite{{choose(r, healthy), value}, {cut, value}}
 			if quiet.compactsLogs && len(stalled) > 0 {
 				writes[0].row = stalled[0] // nobody compacts this log, so it keeps the proof
+			} else if after.hasShortLog {
+				writes[0].row = healthy[0]
 			}
 			if l.partial.isProven {
 				slices.Reverse(writes)
@@ -104,12 +106,24 @@ func (o *outage) addPartialOutage(r *rand.Rand, quiet quietEnd, after aftermath)
 		}
 	}
 	l.pace = 100 * time.Millisecond
-	writeBoth(choose(r, []int{3, 20})) // only 20 make the region busy
+	received := choose(r, []int{3, 20}) // only 20 make the region busy
+	if after.hasShortLog {
+		received, l.partial.isProven = 20, true
+	}
+	writeBoth(received)
 	l.stores[survivor].cutOff = map[uint64]mvcc.TS{l.logOf(cut).ID: l.now}
 	for i := range after.loneWrites {
 		l.transact([]rowWrite{{cut, fmt.Sprint("lone ", i)}})
 	}
-	writeBoth(l.partial.missed)
+	if after.hasShortLog {
+		const inLog = 3
+		writeBoth(l.partial.missed - inLog)
+		l.logOf(healthy[0]).compact(l.tick())
+		l.pace = time.Second
+		writeBoth(inLog)
+	} else {
+		writeBoth(l.partial.missed)
+	}
 	l.partial.partial = slices.Clone(l.commits[len(l.commits)-l.partial.missed:])
 
 	commits := 20
@@ -185,6 +199,9 @@ func (p *partialOutage) String() string {
 	}
 	if n := p.after.loneWrites; n > 0 {
 		s += fmt.Sprintf(", after %d missed commits of one row", n)
+	}
+	if p.after.hasShortLog {
+		s += ", with only the last missed transactions in a log"
 	}
 	if p.quiet.length != 0 {
 		s += fmt.Sprintf(", then quiet for %s (logs are compacted: %t)", p.quiet.length,

@@ -133,6 +133,8 @@ const (
 	serving Variant = "serving:"
 	// weighing is serving with an aftermath: see weighing.go.
 	weighing Variant = "weighing:"
+	// shortLog is serving with many sales, and with the proof of only the last missed transactions.
+	shortLog Variant = "shortlog:"
 	// flaky: each repair is first planned on a disk whose reads can fail.
 	flaky Variant = "flaky:"
 	// reading: the operator repairs nothing, and reads the rows. See reading.go.
@@ -168,7 +170,7 @@ func (s Seeds) ageOf(seed uint64) age {
 func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	a, from := s.ageOf(seed), origins
 	a.hasLedger, a.largeRows, a.hasOldRows = s.Variant == reading, s.Large, s.Variant == quick
-	isPartial := s.Variant == serving || s.Variant == weighing
+	isPartial := s.Variant == serving || s.Variant == weighing || s.Variant == shortLog
 	if isPartial {
 		a.hasLastID, from = true, []string{wideFixture}
 	}
@@ -184,10 +186,13 @@ func (s Seeds) draw(t testing.TB, seed uint64) *outage {
 	if isPartial {
 		var quiet quietEnd
 		var after aftermath
-		if s.Variant == weighing {
+		switch s.Variant {
+		case weighing:
 			after = drawAftermath(stream(seed, ofAftermath))
+		case shortLog:
+			after = aftermath{missed: 40, sellsStock: true, hasShortLog: true}
 		}
-		if !s.NoLull {
+		if !s.NoLull && !after.hasShortLog {
 			quiet = drawQuietEnd(stream(seed, ofLull))
 		}
 		o.addPartialOutage(stream(seed, ofPartialOutage), quiet, after)
@@ -261,8 +266,8 @@ func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Fence = strings.CutPrefix(text, fencePrefix)
 	text, s.Hot = strings.CutPrefix(text, hotPrefix)
 	text, s.IDs = strings.CutPrefix(text, idsPrefix)
-	for _, v := range []Variant{pasting, badLinks, serving, weighing, flaky, reading, tired,
-		shared, quick} {
+	for _, v := range []Variant{pasting, badLinks, serving, weighing, shortLog, flaky, reading,
+		tired, shared, quick} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
 			text, s.Variant = rest, v
 			break

@@ -35,6 +35,8 @@ type aftermath struct {
 	// loneWrites counts the commits of one row that the lagging replica misses first. They are
 	// lost with either choice.
 	loneWrites int
+	// hasShortLog: the log with the proof keeps only the last missed transactions, which are slow.
+	hasShortLog bool
 	// At the end of the wait, a third store dies, or a raft log gets a bad bit.
 	losesStore, damagesLog bool
 }
@@ -107,7 +109,8 @@ func (v *verdict) judgeChoice() {
 		deleted := int(said.Cures + said.Others)
 		curesMore := int(said.Cures) > truth.cured+truth.mayCure &&
 			!v.excuses(recentGC, v.isUnknownGarbage(v.life.safePoint-1))
-		if curesMore || deleted < truth.least ||
+		curesFewer := p.after.hasShortLog && 2*int(said.Cures) < truth.cured
+		if curesMore || curesFewer || deleted < truth.least ||
 			deleted > truth.most && !v.excuses(sharedTable, p.after.onlyHeartbeat &&
 				deleted <= truth.most+len(p.served) &&
 				(int(said.Cures) < truth.cured || o.ConsistentTS < v.life.end)) {

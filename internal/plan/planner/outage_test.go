@@ -166,6 +166,51 @@ func TestCuresAreEstimatedOnlyWhereNoLogReaches(t *testing.T) {
 	}
 }
 
+// In a lag of five minutes, 150 orders and 600 payments have committed. Both write one table, and
+// orders also another one. The last three seconds, which the logs still have, were slow.
+func TestCuresAreEstimatedFromTransactionsAlike(t *testing.T) {
+	const ordersTable = 103
+	for name, c := range map[string]struct{ proven, unproven, want int }{
+		"each order in the log is partial": {2, 0, 2 + 150},
+		"the log has only one":             {1, 0, 1 + 150},
+		"most of them are consistent":      {2, 28, 2 + 2*150/30},
+	} {
+		in, options := newOutage(1, 2, 3)
+		in.Tables[ordersTable] = report.TableName{DB: "shop", Name: "orders"}
+		in.Activity[0].Busy, in.Activity[0].PauseMS = true, 100
+		in.Activity = append(in.Activity, &report.Activity{StoreID: 1, RegionID: otherTable,
+			Mark: beforeOutage(0), Bound: beforeOutage(0)})
+		newer := &report.NewerTxns{Sample: new(txn.Sample), Changes: new(txn.Changes)}
+		write := func(commit mvcc.TS, tables ...int64) {
+			for _, table := range tables {
+				newer.Changes.Add(append(keyrange.RowSpan(table).Start, commit.String()...), commit,
+					mvcc.Peeked{Type: mvcc.WritePut, StartTS: commit - 1})
+			}
+		}
+		for i := range 750 {
+			commit := beforeOutage(10*time.Second + time.Duration(i)*300*time.Millisecond)
+			write(commit, otherTable)
+			if i%5 == 0 {
+				write(commit, ordersTable)
+			}
+		}
+		keys := in.Logged[0].Keys
+		in.Logged = nil
+		for i := range c.proven + c.unproven {
+			commit := beforeOutage(3*time.Second - time.Duration(i)*time.Millisecond)
+			write(commit, otherTable, ordersTable)
+			if i < c.proven {
+				in.Logged = append(in.Logged, &report.LoggedTxn{StoreID: 1, StartTS: commit - 1,
+					CommitTS: commit, Keys: keys, LogBegins: beforeOutage(4 * time.Second)})
+			}
+		}
+		got := planOutage(t, in, options, newer).Consistent
+		if got.Cures != int64(c.want) || got.Cures+got.Others != int64(750+c.proven+c.unproven) {
+			t.Errorf("%s: %+v, want %d cures", name, got, c.want)
+		}
+	}
+}
+
 // An earlier repair has proven that writes are missing, but no transaction is known to be partial.
 func TestMissingWritesAreNoCure(t *testing.T) {
 	in, options := newOutage(1, 2, 3)

@@ -49,7 +49,7 @@ func (la *Analysis) weighRewinds(verdict *report.Consistency) {
 func (la *Analysis) countTradeoff(o *report.Outage, t mvcc.TS, known int64,
 	answers []*report.Answer) report.Tradeoff {
 	n, hasTiDB := la.countOthers(o, t, mvcc.MaxTS, answers)
-	hidden, since, until := la.estimateHiddenCures(t)
+	hidden, since, until := la.estimateHiddenCures(o, t, answers)
 	if hidden > 0 { // each of them is among the commits that the survivors have from that period
 		inLag, _ := la.countOthers(o, since, until, answers)
 		hidden = min(hidden, inLag.Commits, n.Commits)
@@ -62,17 +62,23 @@ func (la *Analysis) countTradeoff(o *report.Outage, t mvcc.TS, known int64,
 // tells that it has left out some of TiDB's own.
 func (la *Analysis) countOthers(o *report.Outage, since, until mvcc.TS,
 	answers []*report.Answer) (n txn.Counts, hasTiDB bool) {
-	var others txn.Changes
-	for _, a := range answers {
-		changes := report.AskNewer.Value(a).Changes
-		others.Join(changes, func(table int64, start, commit mvcc.TS) bool {
-			isOther := commit > since && commit <= until && !o.Partial[start]
-			isOfUser := la.isUserData(table)
-			hasTiDB = hasTiDB || isOther && !isOfUser
-			return isOther && isOfUser
-		})
-	}
+	others := joinChanges(answers, func(table int64, start, commit mvcc.TS) bool {
+		isOther := commit > since && commit <= until && !o.Partial[start]
+		isOfUser := la.isUserData(table)
+		hasTiDB = hasTiDB || isOther && !isOfUser
+		return isOther && isOfUser
+	})
 	return others.Count(), hasTiDB
+}
+
+// joinChanges joins the changes in the answers to AskNewer for which keep is true.
+func joinChanges(answers []*report.Answer,
+	keep func(table int64, start, commit mvcc.TS) bool) *txn.Changes {
+	all := new(txn.Changes)
+	for _, a := range answers {
+		all.Join(report.AskNewer.Value(a).Changes, keep)
+	}
+	return all
 }
 
 // countUncured counts the transactions with a missing key that a rewind to t deletes, but that are
@@ -104,13 +110,22 @@ func (la *Analysis) findCures(t mvcc.TS) map[mvcc.TS]*decide.MissingKey {
 func (la *Analysis) countKnownCures(t mvcc.TS) int64 { return int64(len(la.findCures(t))) }
 
 // estimateHiddenCures estimates the partial transactions after t whose proof TiKV has truncated
-// from the raft logs. If a busy replica has missed 60 seconds, and a log has only the last 3 of
-// them, each partial transaction in that log stands for 19 earlier ones. A single one shows no
-// rate, so the one with the largest share is left out. All have committed in (since, until].
-func (la *Analysis) estimateHiddenCures(t mvcc.TS) (n int64, since, until mvcc.TS) {
+// from the raft logs. Each proven one stands for those before the log that has its proof:
+//   - If 100 transactions like it have committed in the lag before that log, and 4 in it, it stands
+//     for 25. That also holds if the few seconds of the log were slower than the others.
+//   - If there are too many to count, seconds serve. If a busy replica has missed 60, and a log has
+//     only the last 3, each one stands for 19. A single one shows no rate, so the one with the
+//     largest share is left out.
+//
+// All have committed in (since, until].
+func (la *Analysis) estimateHiddenCures(o *report.Outage, t mvcc.TS,
+	answers []*report.Answer) (n int64, since, until mvcc.TS) {
 	// TiKV truncates a busy log every 3 seconds, so most logs cover less than that. But a few steps
 	// of PD's clock, of 50 ms each, show no rate.
 	const leastCovered = 500 * time.Millisecond
+	alike := joinChanges(answers, func(table int64, _, commit mvcc.TS) bool {
+		return commit > t && la.isUserData(table)
+	}).ListAlike()
 	cures, lagEnds := la.findCures(t), map[*decide.AssignedRange]mvcc.TS{}
 	for _, missed := range cures {
 		lagEnds[missed.Assigned] = max(lagEnds[missed.Assigned], missed.CommitTS)
@@ -125,16 +140,30 @@ func (la *Analysis) estimateHiddenCures(t mvcc.TS) (n int64, since, until mvcc.T
 	var sum, largest int64
 	for start, begins := range logBegins {
 		x := cures[start].Assigned
-		a, end := la.Activity(x), lagEnds[x].Time()
+		a, end := la.Activity(x), lagEnds[x]
 		if begins == 0 || !a.Busy || x.Replica.Quiet() {
 			continue // an idle replica may have missed nothing for most of its silence
 		}
-		lag, covered := end.Sub(max(a.Mark, t).Time()), max(end.Sub(begins.Time()), leastCovered)
+		lagBegins := max(a.Mark, t)
+		since, until = olderNonZero(since, lagBegins), max(until, end)
+		if commits := alike[start]; commits != nil {
+			sum += one * countBetween(commits, lagBegins+1, begins) /
+				max(countBetween(commits, begins, o.Stopped+1), 1)
+			continue
+		}
+		lag := end.Time().Sub(lagBegins.Time())
+		covered := max(end.Time().Sub(begins.Time()), leastCovered)
 		share := one * max(lag-covered, 0).Milliseconds() / covered.Milliseconds()
 		sum, largest = sum+share, max(largest, share)
-		since, until = olderNonZero(since, max(a.Mark, t)), max(until, lagEnds[x])
 	}
 	return (sum - largest) / one, since, until
+}
+
+// countBetween counts the sorted timestamps in [from, to).
+func countBetween(sorted []mvcc.TS, from, to mvcc.TS) int64 {
+	i, _ := slices.BinarySearch(sorted, from)
+	n, _ := slices.BinarySearch(sorted[i:], to)
+	return int64(n)
 }
 
 // isUserData tells whether applications write the keys of a table of txn.Changes.
