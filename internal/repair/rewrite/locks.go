@@ -150,7 +150,8 @@ func (e *LockEdit) countRowOfLock(t *Tally, row []byte, write mvcc.Write) error 
 func (e *LockEdit) addRecord(cf string, k ikey.Key, value []byte) error {
 	s := e.spools[cf]
 	s.Add(k, value)
-	if e.spill.Dir != "" && s.Used() > e.spill.Limit/4 {
+	// The keys come in order, so nothing has to be merged later, and small files are as fast.
+	if e.spill.Dir != "" && s.Used() > e.spill.Limit/32 {
 		return s.Flush()
 	}
 	return nil
