@@ -203,11 +203,14 @@ golden: ## rewrite committed golden files from what the code does now; then read
 	echo go test -count=1 $$pkgs -rewrite; go test -count=1 $$pkgs -rewrite
 
 .PHONY: bench
-bench: build ## rewind against tikv-ctl's and BR's way, and dump against mariadb-dump, on generated stores (librocksdb-dev, GCC 16; BENCH_SCALE=0.2, 1 is 6 million records); without BENCH_SHAPES then bench-plan and bench-open
+bench: ## rewind against tikv-ctl's and BR's way, and dump against mariadb-dump, on generated stores (librocksdb-dev, GCC 16; BENCH_SCALE=0.2, 1 is 6 million records); without BENCH_SHAPES then bench-plan and bench-open
+	$(MAKE) --keep-going -j1 bench-shapes $(if $(BENCH_SHAPES),,bench-plan bench-open)
+
+.PHONY: bench-shapes
+bench-shapes: build
 	@mkdir -p .cache/bench/bin
 	go build -o .cache/bench/bin/bench ./tests/bench
 	.cache/bench/bin/bench
-	$(if $(BENCH_SHAPES),,$(MAKE) bench-plan bench-open)
 
 .PHONY: bench-open
 bench-open: ## open a store of 100,000 SSTs, in at most three times the processor time of reading their ends
