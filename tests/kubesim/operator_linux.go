@@ -196,13 +196,15 @@ func (c *Cluster) operate(d TiDB, made []string) {
 	time.Sleep(3 * tick)
 }
 
-// Remove ends the pods of a namespace, so that they cost later tests no time.
+// Remove ends the pods of a namespace, and deletes its volumes, so that they cost later tests no
+// time and no memory.
 func (c *Cluster) Remove(t testing.TB, namespace string) {
 	in := "/namespaces/" + namespace
 	for _, all := range []string{"/apis/apps/v1" + in + "/statefulsets", "/api/v1" + in + "/pods",
 		"/api/v1" + in + "/persistentvolumeclaims"} {
 		must(t, c.request("DELETE", all, "{gracePeriodSeconds: 0}", nil))
 	}
+	c.deleteVolumes(namespace)
 }
 
 // RenderSecrets returns Secrets as further documents of YAML.

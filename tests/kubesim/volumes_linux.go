@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -40,6 +41,17 @@ func (c *Cluster) Volume(namespace, claim string) string {
 		c.volumes[key] = dir
 	}
 	return c.volumes[key]
+}
+
+// deleteVolumes deletes the directories of the claims of a namespace.
+func (c *Cluster) deleteVolumes(namespace string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for key, dir := range c.volumes {
+		if strings.HasPrefix(key, namespace+"/") {
+			_ = os.RemoveAll(dir) // a pod that is ending may still write a file
+		}
+	}
 }
 
 // PutNewVolumesBeside gives all later claims a volume on the node of a pod.
