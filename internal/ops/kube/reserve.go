@@ -44,6 +44,9 @@ type requirement struct {
 // reserveNode returns the anti-affinity of the helper of a server. node is "" if the scheduler has
 // yet to choose it.
 func (c *cluster) reserveNode(s *server, node string) podAffinity {
+	if slices.Contains(c.record.Out, s.Host) && slices.Contains(c.record.Started, s.Role) {
+		return podAffinity{} // the cluster has started without it, so it needs no node
+	}
 	neighbours := slices.DeleteFunc(slices.Clone(c.servers),
 		func(other *server) bool { return !c.mayShareNode(s, other, node) })
 	terms := []affinityTerm{{hostnameKey, selector{Requirements: c.selectAllBut(neighbours...)}}}

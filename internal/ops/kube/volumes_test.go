@@ -86,3 +86,24 @@ func TestPrintedDeletionsDoNotWait(t *testing.T) {
 		}
 	}
 }
+
+// After a killed resume, the new volumes of lost stores can share a node. If their helpers avoid
+// each other's pods, status cannot read these volumes, and takes them for stores that are back.
+func TestHelperOfALostStoreReservesNoNodeAfterTheStart(t *testing.T) {
+	c := mustOpen(t, map[string]string{tidbClusters: "[{spec: {tikv: {replicas: 1}}}]",
+		"persistentvolumeclaims": oneClaim})
+	lost, started := []string{c.servers[0].Host}, []deploy.Role{deploy.PD, deploy.TiKV}
+	for _, x := range []struct {
+		record
+		reserves bool
+	}{
+		{record{Started: started}, true},
+		{record{Out: lost, Started: started[:1]}, true},
+		{record{Out: lost, Started: started}, false},
+	} {
+		c.record = x.record
+		if got := c.reserveNode(c.servers[0], ""); (got.Required != nil) != x.reserves {
+			t.Errorf("%+v: %+v", x.record, got)
+		}
+	}
+}
