@@ -387,16 +387,26 @@ func (s *site) repairAndFollow() {
 		case screen.Status > 0:
 			s.Fatal("the command has failed")
 		case screen.Status < 0:
+			wasResume := strings.HasPrefix(command, "resume")
 			command = s.AskStatus(s.Namespace + "/basic")
+			// playTiKV writes nothing, so only the hold shows status that resume has started it.
+			if !wasResume || s.isHeld() {
+				continue
+			}
 		case strings.HasPrefix(command, "recover"):
 			command = screen.Command("resume")
-		default:
-			s.hasResumed()
-			s.isAsBefore()
-			return
+			continue
 		}
+		s.hasResumed()
+		s.isAsBefore()
+		return
 	}
 	s.Fatal("the commands reach no end")
+}
+
+// isHeld tells whether the record of a hold exists.
+func (s *site) isHeld() bool {
+	return s.kubectl("get", "configmap", "tikv-repair-basic", "--ignore-not-found", "-o=name") != ""
 }
 
 func killedAtEachCall(first *site) {
