@@ -94,7 +94,7 @@ func measure(r io.Reader, cores int) (*shares, error) {
 		case to == "Running", to == "Runnable",
 			to == "Syscall" && event[3] == "Running" && !has(stack, diskWaits...),
 			// ZSTD has one decoder for each core, so this is a wait for a core.
-			to == "Waiting" && len(stack) > 1 && has(stack[1:2], "zstd.(*Decoder).DecodeAll"):
+			to == "Waiting" && has(stack, "zstd.(*Decoder).DecodeAll"):
 			ready[g] = true
 			return
 		}
