@@ -23,7 +23,7 @@ func TestStoredRewindsGiveTheirRows(t *testing.T) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
 			fs := fixtures.Disk(begun.load(t, release, s))
-			r := saveRows(t, fs)
+			r := saveRows(t, fs, "/data", "")
 			isBare := len(r.BareStores) > 0
 			if r.Lines == 0 || isBare != errors.Is(r.Err(), errs.ErrCorrupt) ||
 				isBare && !slices.Contains(r.Doubts, deletedrows.Unlisted) {

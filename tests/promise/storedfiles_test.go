@@ -35,6 +35,8 @@ type archive struct {
 const (
 	dictID = 1
 	window = 32 << 20
+	// typeDeleted is the type of an entry for a file of the fixture that the release has deleted.
+	typeDeleted = tar.TypeChar
 )
 
 // begun has the repairs that each release has begun.
@@ -102,6 +104,10 @@ func (a *archive) load(t testing.TB, release string, s scene) *vfs.MemFS {
 	fs := fixtures.Mem(t, s.fixture)
 	a.entries(t, release, s.name, func(h *tar.Header, b []byte) {
 		name := "/" + strings.TrimPrefix(h.Name, s.name+"/")
+		if h.Typeflag == typeDeleted {
+			must(t, fs.Remove(name))
+			return
+		}
 		must(t, fs.MkdirAll(path.Dir(name), 0o755))
 		if h.Typeflag == tar.TypeLink {
 			must(t, fs.Link(strings.TrimPrefix(h.Linkname, s.name), name))
@@ -182,5 +188,20 @@ func save(t testing.TB, w *tar.Writer, s scene, root, pristine string) {
 		must(t, w.WriteHeader(h))
 		_, err = w.Write(b)
 		must(t, err)
+	}
+}
+
+// saveDeletions adds the files of the stores that are below pristine, and no longer below root.
+func saveDeletions(t testing.TB, w *tar.Writer, s scene, root, pristine string) {
+	t.Helper()
+	for _, dir := range s.stores {
+		for _, name := range files(t, vfs.Default, filepath.Join(pristine, dir)) {
+			name = strings.TrimPrefix(name, pristine)
+			if _, err := os.Lstat(root + name); errors.Is(err, os.ErrNotExist) {
+				must(t, w.WriteHeader(&tar.Header{Name: s.name + name, Typeflag: typeDeleted}))
+			} else {
+				must(t, err)
+			}
+		}
 	}
 }

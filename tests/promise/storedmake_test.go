@@ -34,6 +34,9 @@ func TestStoreRelease(t *testing.T) {
 	for _, r := range unsavedRewinds {
 		o.store(release, r.archive, func(s scene) { o.rewind(r, s) })
 	}
+	for _, st := range stacks {
+		o.store(release, st.archive, func(s scene) { o.stack(st, s) })
+	}
 }
 
 // store writes an archive. play leaves the stores of a scene in root.
@@ -52,6 +55,7 @@ func (o *old) store(release string, a *archive, play func(scene)) {
 		play(s)
 		must(t, os.RemoveAll(filepath.Join(o.root, "pd")))
 		save(t, w, s, o.root, o.pristine)
+		saveDeletions(t, w, s, o.root, o.pristine)
 	}
 	must(t, w.Close())
 	must(t, z.Close())

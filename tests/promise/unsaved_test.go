@@ -7,10 +7,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
@@ -32,15 +35,15 @@ type unsavedRewind struct {
 	isLarge bool    // the store first gets more new records than a rewind lists
 }
 
-func oneScene(name, fixture string) *archive {
+func oneScene(name, fixture, store string) *archive {
 	return &archive{file: name + ".tar.zst",
-		scenes: []scene{{name: name, fixture: fixture, stores: []string{"data"}}}}
+		scenes: []scene{{name: name, fixture: fixture, stores: []string{store}}}}
 }
 
 var unsavedRewinds = []unsavedRewind{
-	{oneScene("large-tidb", "tidb-tables"), 471397455505915905, true},
-	{oneScene("large-titan", "single-titan"), 0, true},
-	{oneScene("encrypted", "single-encrypted"), 0, false},
+	{oneScene("large-tidb", "tidb-tables", "data"), 471397455505915905, true},
+	{oneScene("large-titan", "single-titan", "data"), 0, true},
+	{oneScene("encrypted", "single-encrypted", "data"), 0, false},
 }
 
 // outcome is what the release has made of an unsavedRewind. The archive has it as outcomeFile.
@@ -69,6 +72,9 @@ func TestStoredUnsavedRewinds(t *testing.T) {
 				if digest(t, fs, "/data") != want.Rows {
 					t.Error("the store has other rows than the release left")
 				}
+				if r := demandFinished(t, fs, "/data", "reset")[0]; !r.RowsUnsaved {
+					t.Errorf("status does not know that the rows are unsaved: %+v", *r)
+				}
 				_, err := undo.Discard(fs, "/data", undo.Options{})
 				if !strings.Contains(fmt.Sprint(err), "rows-not-saved") {
 					t.Fatal("discard: ", err)
@@ -76,7 +82,7 @@ func TestStoredUnsavedRewinds(t *testing.T) {
 				if r.isLarge {
 					demandAbsent(t, fs, "new0007")
 				}
-				saved := saveRows(t, fs)
+				saved := saveRows(t, fs, "/data", "")
 				must(t, saved.Err())
 				if got := digestDeleted(t, readFile(t, fs, saved.File)); got != want.Deleted {
 					t.Errorf("the deleted rows are %s, want %s", got, want.Deleted)
@@ -87,6 +93,24 @@ func TestStoredUnsavedRewinds(t *testing.T) {
 			})
 		}
 	}
+}
+
+// demandFinished returns the status of a store. It fails unless the store has the finished repairs
+// of some commands, oldest first, and undo would revert the last one.
+func demandFinished(t *testing.T, fs fsys.FS, dir string, commands ...string) []*undo.Repair {
+	t.Helper()
+	all, err := undo.Status(fs, dir, undo.WithLists)
+	must(t, err)
+	all = slices.DeleteFunc(all, func(r *undo.Repair) bool { return !r.Done() })
+	if len(all) != len(commands) {
+		t.Fatalf("status has %d finished repairs, want %q", len(all), commands)
+	}
+	for i, r := range all {
+		if r.Command != commands[i] || r.Fenced || r.CanUndo != (i == len(all)-1) {
+			t.Errorf("status of repair %d: %+v", i+1, *r)
+		}
+	}
+	return all
 }
 
 // demandAbsent fails unless the undo files know that a row did not exist at T.
@@ -108,15 +132,18 @@ func readFile(t *testing.T, fs fsys.FS, name string) []byte {
 	return b
 }
 
-// saveRows writes the deleted-rows file of the store /data.
-func saveRows(t *testing.T, fs fsys.FS) *saverows.Result {
+// saveRows writes the deleted-rows file of a rewind. Without an id, that is the newest one.
+func saveRows(t *testing.T, fs fsys.FS, dir, repairID string) *saverows.Result {
 	t.Helper()
-	store := rpc.NewLocal("/data")
+	store := rpc.NewLocal(dir)
 	defer store.Close()
 	undo.Attach(store, fs, undo.Options{})
 	saverows.Attach(store, fs, scan.Options{NoRaft: true})
-	r, err := saverows.Save(t.Context(), []rpc.Client{store},
-		saverows.Options{File: deletedrows.Options{FS: fs, File: "/rows.jsonl"}})
+	r, err := saverows.Save(t.Context(), []rpc.Client{store}, saverows.Options{RepairID: repairID,
+		AskPD: func(*cluster.Cluster) (export.SafePoint, error) {
+			return export.SafePoint{Found: true, Certain: true}, nil // GC has not run
+		},
+		File: deletedrows.Options{FS: fs, File: "/rows" + repairID + ".jsonl"}})
 	must(t, err)
 	return r
 }
@@ -130,21 +157,30 @@ func filesOf(t *testing.T, fs fsys.FS, dir string) map[string]string {
 	return files
 }
 
-// digestDeleted sums up the versions in a deleted-rows file. Later releases may add other fields.
-func digestDeleted(t *testing.T, content []byte) string {
-	h, n := sha256.New(), 0
-	for text := range bytes.Lines(content) {
-		var line struct {
-			CommitTS                               mvcc.TS `json:"commit_ts"`
-			Transaction, Table, Change, Key, Value string
-			BeforeValue                            *string `json:"before_value"`
-			Row, Before                            map[string]json.RawMessage
-		}
-		must(t, json.Unmarshal(text, &line))
-		must(t, json.NewEncoder(h).Encode(line))
-		n++
+// deletedVersion is a line of a deleted-rows file. Later releases may add other fields.
+type deletedVersion struct {
+	CommitTS                               mvcc.TS `json:"commit_ts"`
+	Transaction, Table, Change, Key, Value string
+	BeforeValue                            *string `json:"before_value"`
+	Row, Before                            map[string]json.RawMessage
+}
+
+func parseDeleted(t *testing.T, content []byte) (all []deletedVersion) {
+	for line := range bytes.Lines(content) {
+		var v deletedVersion
+		must(t, json.Unmarshal(line, &v))
+		all = append(all, v)
 	}
-	return fmt.Sprintf("%d lines, %x", n, h.Sum(nil))
+	return all
+}
+
+// digestDeleted sums up the versions in a deleted-rows file.
+func digestDeleted(t *testing.T, content []byte) string {
+	h, all := sha256.New(), parseDeleted(t, content)
+	for _, v := range all {
+		must(t, json.NewEncoder(h).Encode(v))
+	}
+	return fmt.Sprintf("%d lines, %x", len(all), h.Sum(nil))
 }
 
 // rewind lets the release rewind a new copy of the fixture in root.
