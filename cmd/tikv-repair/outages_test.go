@@ -92,8 +92,14 @@ func TestOutagesWithLargeRows(t *testing.T) {
 	simulate(t, fmt.Sprint("large:reading:1-", fixtures.Sample(4, 30)))
 }
 
-// simulate plays the seeds that a text names. See faults.ParseSeeds.
-func simulate(t *testing.T, text string) { faults.Simulate(t, parseSeeds(t, text), runInMemory) }
+// simulate plays the seeds that the words of a text name. See faults.ParseSeeds.
+func simulate(t *testing.T, text string) {
+	var all []faults.Seeds
+	for word := range strings.FieldsSeq(text) {
+		all = append(all, parseSeeds(t, word))
+	}
+	faults.Simulate(t, all, runInMemory)
+}
 
 func parseSeeds(t *testing.T, text string) faults.Seeds {
 	seeds, err := faults.ParseSeeds(text)

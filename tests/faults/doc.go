@@ -18,6 +18,7 @@
 //	quick.go     --quick must save what a full repair saves; oldrows.go has its faults
 //	judge.go     what must hold afterwards; rows.go has the true rows, disks.go what was left of them
 //	excuses.go   the keys and times for which a flag or a warning excuses a wrong row
+//	harm.go      the kinds of findings in which a row is lost or wrong
 //	simulate.go  runs seeds, and shrinks one that fails; story.go tells what a seed draws
 //
 // Both share the faults (files.go, records.go), and a model of TiKV (tikv.go, served.go). The

@@ -38,11 +38,11 @@ func (p *person) resumeAndCollect(want []byte, file []string) {
 	case (s.status != 0 || unserved != nil || name == nil) &&
 		p.excuses(laterFileFails, !p.undamaged()):
 	case s.status != 0 || unserved != nil || name == nil:
-		p.find(wrongLaterFile, "resume ends with %d, and saves no rows: %v: %.600s", s.status,
+		p.find(badLaterSaving, "resume ends with %d, and saves no rows: %v: %.600s", s.status,
 			unserved, s.stderr)
 	case !bytes.Equal(store{p.t, mem, ""}.read(name[1]), want):
 		p.find(wrongLaterFile, "the file of resume differs from that of deleted-rows")
 	case len(pd.Services()) > 0:
-		p.find(wrongLaterFile, "GC still waits for the file: %+v", pd.Services())
+		p.find(badLaterSaving, "GC still waits for the file: %+v", pd.Services())
 	}
 }

@@ -36,6 +36,8 @@ const (
 	falseLoss          findingKind = "a certain loss is none"
 	falseClaim         findingKind = "a claim is false"
 	notSound           findingKind = "the cluster is not sound"
+	newerRow           findingKind = "a row is newer than T"
+	replicasDiffer     findingKind = "replicas serve different rows"
 	failsLate          findingKind = "the repair fails after it has written"
 	releasedUnverified findingKind = "a failed repair is released"
 	noEnd              findingKind = "the next commands reach no end"
@@ -190,7 +192,7 @@ func (p *person) judgeResult() {
 		records, err = w.servedIf(v.differing)
 	}
 	if err != nil {
-		p.find(notSound, "%v", err)
+		p.find(kindOfFailedStart(err, notSound), "%v", err)
 		return
 	}
 	v.served, v.locks = rowsOf(records), prewritesOf(records)
@@ -269,7 +271,7 @@ func (v *verdict) judgeRow(row string, want, got version) {
 		v.find(kind, "%s (%X) is %s, and should be %s%s", describeRow(row), row, got, want, more)
 	}
 	if got.commit > v.at {
-		tell(notSound, ": it is newer than T")
+		tell(newerRow, "")
 		return
 	}
 	if v.isUnknowable(row, want, got) {

@@ -8,7 +8,10 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-const wrongLaterFile findingKind = "the file from the undo files is wrong"
+const (
+	wrongLaterFile findingKind = "the file from the undo files is wrong"
+	badLaterSaving findingKind = "the later saving of the deleted rows ends wrongly"
+)
 
 var markedLine = regexp.MustCompile(`"(before_unreadable|unreadable|disputed)":true`)
 
@@ -32,13 +35,13 @@ func (p *person) saveLater(end screen) (file []byte) {
 		name == nil && s.says("with a destroyed value"))
 	if s.status != 0 && !p.excuses(laterFileFails, isIncomplete) {
 		if !p.excuses(laterFileFails, name == nil && !p.undamaged()) {
-			p.find(wrongLaterFile, "deleted-rows ends with %d: %.300s", s.status, s.lastError())
+			p.find(badLaterSaving, "deleted-rows ends with %d: %.300s", s.status, s.lastError())
 		}
 		return nil
 	}
 	file = store{p.t, mem, ""}.read("/later.jsonl")
 	if s.status == 0 && markedLine.Match(file) {
-		p.find(wrongLaterFile, "deleted-rows ends with 0, but has marked a line")
+		p.find(badLaterSaving, "deleted-rows ends with 0, but has marked a line")
 	}
 	if p.undamaged() && bytes.Contains(file, []byte(`"disputed":true`)) {
 		p.find(falseAlarm, "without a fault, a line of the deleted rows is disputed")

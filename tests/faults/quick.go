@@ -173,7 +173,7 @@ func (v *verdict) judgeLaterRepair(ofFull rows) {
 	}
 	got, err := v.servedRows()
 	if err != nil {
-		v.find(notSound, "after a later recover: %v", err)
+		v.find(kindOfFailedStart(err, notSound), "after a later recover: %v", err)
 		return
 	}
 	for _, row := range keysOf(ofFull) {

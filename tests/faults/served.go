@@ -3,6 +3,7 @@ package faults
 import (
 	"bytes"
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -48,6 +49,8 @@ func (r *replica) overlaps(o *replica) bool {
 // its leader. The other replicas get a snapshot.
 func (w *world) served() (map[slot]string, error) { return w.servedIf(differing) }
 
+var errRecordsDiffer = errors.New("records differ")
+
 // servedIf is served with another rule for the places at which two replicas differ.
 func (w *world) servedIf(differ func(a, b map[slot]string) []slot) (map[slot]string, error) {
 	regions, err := w.serving()
@@ -69,8 +72,8 @@ func (w *world) servedIf(differ func(a, b map[slot]string) []slot) (map[slot]str
 					leader.id, *r)
 			}
 			if d := differ(rows, n.recordsIn(r.Region)); len(d) > 0 {
-				return nil, fmt.Errorf("region %d differs on stores %d and %d in %d records: %v",
-					r.ID, leader.id, n.id, len(d), d[0])
+				return nil, fmt.Errorf("region %d on stores %d and %d: %d %w: %v",
+					r.ID, leader.id, n.id, len(d), errRecordsDiffer, d[0])
 			}
 			for _, other := range n.replicas {
 				if other != o && other.overlaps(o) {

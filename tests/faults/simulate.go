@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/limits"
+	"github.com/tikv-repair/tikv-repair/tests/findings"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -78,10 +79,10 @@ func play(t testing.TB, o *outage, program Program) (out played) {
 	return out
 }
 
-// shrink leaves out one fault after the other, as long as the first finding stays of its kind. It
-// returns the numbers of these faults, and the run without them.
-func shrink(t testing.TB, o *outage, failed played, program Program) (without []int, _ played) {
-	kind := failed.findings[0].kind
+// shrink leaves out one fault after the other, as long as a finding of some kind stays. It returns
+// the numbers of these faults, and the run without them.
+func shrink(t testing.TB, o *outage, failed played, kind findingKind,
+	program Program) (without []int, _ played) {
 	for smaller := true; smaller; {
 		smaller = false
 		for _, b := range failed.blows {
@@ -294,28 +295,40 @@ func ParseSeeds(text string) (s Seeds, err error) {
 	return s, nil
 }
 
-// Simulate plays outages, and fails the test for each one with a finding. A single seed tells its
-// whole story. If TIKV_REPAIR_KEEP names a directory, it also leaves its cluster there, as the
-// operator has found it. Each run ends with its tally.
-func Simulate(t *testing.T, seeds Seeds, program Program) {
+// Simulate plays outages, and lists their findings by kind: package findings says which of them
+// fail the test. A single seed tells its whole story. If TIKV_REPAIR_KEEP names a directory, it
+// also leaves its cluster there, as the operator has found it. Each range ends with its tally.
+func Simulate(t *testing.T, all []Seeds, program Program) {
 	stoppedPD := httptest.NewServer(http.NotFoundHandler())
 	defer stoppedPD.Close()
-	seeds.pdURL = stoppedPD.URL
 	t.Setenv("TIUP_HOME", tiupHome)
 	t.Setenv("PATH", "") // the hosts do not have the systemd or the tiup of this machine
+	list := findings.NewList(t)
+	for _, seeds := range all {
+		seeds.pdURL = stoppedPD.URL
+		simulateRange(t, seeds, program, list)
+	}
+}
+
+func simulateRange(t *testing.T, seeds Seeds, program Program, list *findings.List) {
 	total := newTally()
 	defer func() { t.Logf("seeds %s: %s", seeds, total) }()
 	if seeds.First == seeds.Last {
 		defer limits.Shrink(seeds.ageOf(seeds.First).caps)()
-		total.add(replay(t, seeds.draw(t, seeds.First), program))
+		run := replay(t, seeds.draw(t, seeds.First), program)
+		for _, f := range run.findings {
+			list.Add(f.kind.listed(), f.what, replayCommand(seeds))
+		}
+		total.add(run)
 		return
 	}
 	var mu sync.Mutex
 	seeds.each(func(seed uint64) {
 		o := seeds.draw(t, seed)
 		run := play(t, o, program)
-		if len(run.findings) > 0 {
-			reportFailure(t, o, run, program)
+		for _, kind := range run.kinds() {
+			without, smallest := shrink(t, o, run, kind, program)
+			list.Add(kind.listed(), smallest.describe(kind), replayCommand(o.seeds(without)))
 		}
 		mu.Lock()
 		defer mu.Unlock()
@@ -348,37 +361,44 @@ func (s Seeds) each(fn func(seed uint64)) {
 	}
 }
 
-// reportFailure fails the test with the fewest faults of an outage that have its finding.
-func reportFailure(t *testing.T, o *outage, run played, program Program) {
-	without, run := shrink(t, o, run, program)
+// kinds returns each kind of the findings once.
+func (run played) kinds() (all []findingKind) {
+	for _, f := range run.findings {
+		if !slices.Contains(all, f.kind) {
+			all = append(all, f.kind)
+		}
+	}
+	return all
+}
+
+// describe tells the first finding of a kind, and the faults that have led to it.
+func (run played) describe(kind findingKind) string {
+	first := slices.IndexFunc(run.findings, func(f finding) bool { return f.kind == kind })
 	var b strings.Builder
-	fmt.Fprintf(&b, "seed %d, %s, %s", o.seed, o.life.name, o.repair.way)
-	if o.life.age.old {
-		fmt.Fprint(&b, ", ", o.life.age)
+	fmt.Fprintf(&b, "%s\nseed %d, %s, %s", run.findings[first].what, run.seed, run.life.name,
+		run.repair.way)
+	if run.life.age.old {
+		fmt.Fprint(&b, ", ", run.life.age)
 	}
 	for _, blow := range run.landed {
-		fmt.Fprintf(&b, "\n%s", blow.describe(o.life.dirs))
+		fmt.Fprintf(&b, "\n%s", blow.describe(run.life.dirs))
 	}
-	told := map[findingKind]bool{}
-	for _, f := range run.findings {
-		if !told[f.kind] {
-			fmt.Fprintf(&b, "\n%s: %s", f.kind, f.what)
-		}
-		told[f.kind] = true
-	}
-	replayed := Seeds{First: o.seed, Last: o.seed, Without: without, Variant: o.variant,
-		NoLull: !o.life.endsWithLull(), Young: !o.life.age.old, NoDDL: o.life.age.ddl == noDDL}
-	replayed.Hot, replayed.Large = o.life.age.counterSeed != 0, o.life.age.largeRows
-	replayed.Fence, replayed.IDs = o.life.age.hasFences, o.life.age.idSeed != 0
-	t.Errorf("%s\nreplay: make outages OUTAGES=%s", &b, replayed)
+	return b.String()
 }
+
+// seeds returns the Seeds that draw this outage, without some of its faults.
+func (o *outage) seeds(without []int) Seeds {
+	a := o.life.age
+	return Seeds{First: o.seed, Last: o.seed, Without: without, Variant: o.variant,
+		NoLull: !o.life.endsWithLull(), Young: !a.old, NoDDL: a.ddl == noDDL,
+		Hot: a.counterSeed != 0, Large: a.largeRows, Fence: a.hasFences, IDs: a.idSeed != 0}
+}
+
+func replayCommand(s Seeds) string { return "make outages OUTAGES=" + s.String() }
 
 func replay(t *testing.T, o *outage, program Program) played {
 	run := play(t, o, program)
 	t.Logf("%s\nthe outage ends: %s", run.story, run.ending)
-	for _, f := range run.findings {
-		t.Errorf("%s: %s", f.kind, f.what)
-	}
 	if dir := os.Getenv("TIKV_REPAIR_KEEP"); dir != "" {
 		fixtures.CopyToDisk(t, run.struck, "/", dir)
 	}

@@ -73,9 +73,8 @@ func (p *person) workTired(r *rand.Rand) ending {
 	p.tell("the operator has slept")
 	started := len(p.findings) == 0 && t.finish()
 	p.findings = slices.DeleteFunc(p.findings, func(f finding) bool {
-		return p.excuses(tiredOperator,
-			!slices.Contains([]findingKind{rowLost, unfitStart, dutyForgotten, onlyCopyLost, noEnd},
-				f.kind))
+		return p.excuses(tiredOperator, !slices.Contains([]findingKind{rowLost, unfitStart,
+			replicasDiffer, dutyForgotten, onlyCopyLost, noEnd}, f.kind))
 	})
 	switch {
 	case !started:
@@ -261,7 +260,7 @@ func (t *tiredPerson) judgeStart(adviser string, checked screen) {
 		records, err = w.servedIf(v.differing)
 	}
 	if err != nil {
-		t.find(unfitStart, "by %s: %v", adviser, err)
+		t.find(kindOfFailedStart(err, unfitStart), "by %s: %v", adviser, err)
 		return
 	}
 	v.served, v.locks = rowsOf(records), prewritesOf(records)
