@@ -10,7 +10,6 @@ import (
 	"os"
 	"regexp"
 	"slices"
-	"strconv"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
@@ -62,7 +61,7 @@ func simulate(seed int64, steps int, st simStats) (f *simFailure) {
 	f = &simFailure{seed: seed, steps: steps}
 	defer func() {
 		if r := recover(); r != nil && os.Getenv("SIM_PANIC") == "" {
-			f.err = fmt.Errorf("panic: %v", r)
+			f.err = simFound(simPanic, "%v", r)
 		} else if r != nil {
 			panic(r)
 		}
@@ -78,7 +77,7 @@ func simulate(seed int64, steps int, st simStats) (f *simFailure) {
 		// The same accident happens after a shorter life.
 		rnd.Seed(seed + int64(round)<<32)
 		if c.crash != "" {
-			f.err = fmt.Errorf("the model is wrong: %s", c.crash)
+			f.err = simFound(modelBroken, "%s", c.crash)
 			return f
 		}
 		opt := plan.Options{PlanID: "p", Tool: "t", Made: "m"}
@@ -152,7 +151,7 @@ func (c *simCluster) repair(in report.Input, opt plan.Options, gone []bool, st s
 	p, problems := c.planFor(in, opt)
 	c.plans = append(c.plans, simPlan{in, opt, p, problems})
 	if p == nil {
-		return fmt.Errorf("no plan: %s: %s", problems[0].Name(), problem.What(problems[0]))
+		return simFound(noPlan, "%s: %s", problems[0].Name(), problem.What(problems[0]))
 	}
 	for _, x := range problems {
 		if _, waits := x.(*problem.RegionState); waits && opt.ToTS != 0 {
@@ -160,24 +159,24 @@ func (c *simCluster) repair(in report.Input, opt plan.Options, gone []bool, st s
 		}
 	}
 	for _, v := range audit.Check(in, p) {
-		return fmt.Errorf("check: %+v", v)
+		return simFound(badPlan, "check: %+v", v)
 	}
 	for _, r := range p.Regions {
 		if r.Cause.String() == "" {
-			return fmt.Errorf("region %d changes without a cause: %s", r.ID, r.Reason)
+			return simFound(badPlan, "region %d changes without a cause: %s", r.ID, r.Reason)
 		}
 	}
 	for _, x := range problems {
 		if x.Severity() == problem.Fatal {
-			return fmt.Errorf("fatal: %s: %s", x.Name(), problem.What(x))
+			return simFound(noPlan, "fatal: %s: %s", x.Name(), problem.What(x))
 		}
 	}
 	if len(p.Questions) > 0 {
-		return fmt.Errorf("the plan asks questions")
+		return simFound(noPlan, "the plan asks questions")
 	}
 	if c.sound && opt.ToTS == 0 && slices.ContainsFunc(p.Stores,
 		func(s plan.StorePlan) bool { return len(s.Actions) > 0 }) {
-		return fmt.Errorf("the plan changes a cluster that needs nothing")
+		return simFound(needlessPlan, "the first plan is not empty")
 	}
 	c.nextID = max(c.nextID, p.Floors.AllocID)
 	if opt.ToTS == 0 && c.rnd.Intn(10) == 0 {
@@ -192,7 +191,7 @@ func (c *simCluster) repair(in report.Input, opt plan.Options, gone []bool, st s
 		return err
 	}
 	if err := c.checked(); err != nil {
-		return fmt.Errorf("check of all stores: %w", err)
+		return simFinding{checkObjects, err}
 	}
 	if err := c.again(opt); err != nil {
 		return err
@@ -257,15 +256,15 @@ func (c *simCluster) again(opt plan.Options) error {
 		for _, x := range r.Live {
 			if newest := clusterinfo.Newest(r.Live); !report.Outlived(x.Region, newest.Region) &&
 				report.ConflictOf(newest.Region, x.Region) != report.NoConflict {
-				return fmt.Errorf("check finds that stores disagree: about region %d", r.ID)
+				return simFound(checkObjects, "stores disagree about region %d", r.ID)
 			}
 		}
 	}
 	for _, s := range p.Stores {
 		for _, a := range s.Actions {
 			c.plans = append(c.plans, simPlan{in, opt, p, problems})
-			return fmt.Errorf("a second plan is not empty: %s of region %d: %s", a.Kind, a.RegionID,
-				a.Reason)
+			return simFound(needlessPlan, "a second plan is not empty: %s of region %d: %s", a.Kind,
+				a.RegionID, a.Reason)
 		}
 	}
 	return nil
@@ -296,27 +295,23 @@ var simRare = []int64{
 	517089, // a merge counts on log entries that a lying disk has lost
 }
 
+// simRange returns the seeds of a test. Each value of TIKV_REPAIR_SEED has a million of its own.
+func simRange(t *testing.T) (first, last int64) {
+	if *simSeed != 0 {
+		return *simSeed, *simSeed
+	}
+	first = int64(fixtures.Seed(t)-1)*1_000_000 + 1
+	return first, first + int64(*simSeeds) - 1
+}
+
 // TestSimulator plans for random clusters, carries the plans out and runs the survivors on. Every
 // write that a survivor had must be there, or named as lost; all replicas must agree.
-// TIKV_REPAIR_SIM_SEEDS (or -sim-seeds) sets how many.
 func TestSimulator(t *testing.T) {
-	first, n := int64(1), int64(*simSeeds)
-	if s := os.Getenv("TIKV_REPAIR_SIM_SEEDS"); s != "" {
-		v, err := strconv.Atoi(s)
-		if err != nil {
-			t.Fatal(err)
-		}
-		n = int64(v)
-	}
-	if *simSeed != 0 {
-		first, n = *simSeed, 1
-	}
-	seeds := slices.Collect(fixtures.Every(6, first, first+n-1))
-	st, failed := simStats{}, map[string][]*simFailure{}
+	first, last := simRange(t)
+	seeds := slices.Collect(fixtures.Every(6, first, last))
+	st, failed := simStats{}, simFailures{}
 	for _, seed := range append(seeds, simRare...) {
-		if f := simulate(seed, *simSteps, st); f != nil {
-			failed[f.cause()] = append(failed[f.cause()], f)
-		}
+		failed.add(simulate(seed, *simSteps, st))
 	}
 	for _, k := range slices.Sorted(maps.Keys(st)) {
 		t.Logf("%7d %s", st[k], k)
@@ -326,27 +321,18 @@ func TestSimulator(t *testing.T) {
 			t.Errorf("this never came up: %s", k)
 		}
 	}
-	causes := slices.SortedFunc(maps.Values(failed), func(a, b []*simFailure) int {
-		return cmp.Or(cmp.Compare(len(b), len(a)), cmp.Compare(a[0].seed, b[0].seed))
-	})
-	for _, fs := range causes {
-		f := simShrink(fs)
-		t.Errorf("%d of %d clusters. The smallest: go test ./internal/plan/planner "+
-			"-run 'TestSimulator$' -sim-seed %d -sim-steps %d\n%v\n%s",
-			len(fs), len(seeds), f.seed, f.steps, f.err, f.story)
-	}
+	failed.report(t, len(seeds), simShrink)
 }
 
 // simShrink finds the smallest cluster that fails for the same cause: the smallest of those that
 // did, and the same with a shorter life.
 func simShrink(fs []*simFailure) *simFailure {
-	smaller := func(a, b *simFailure) int { return cmp.Compare(len(a.story), len(b.story)) }
-	slices.SortStableFunc(fs, smaller)
+	slices.SortStableFunc(fs, bySizeOfStory)
 	best := fs[0]
 	for _, f := range fs[:min(len(fs), 5)] {
 		for steps := 1; steps < 300; steps++ {
 			g := simulate(f.seed, steps, simStats{})
-			if g != nil && g.cause() == f.cause() && smaller(g, best) < 0 {
+			if g != nil && g.cause() == f.cause() && bySizeOfStory(g, best) < 0 {
 				best = g
 			}
 		}

@@ -17,7 +17,7 @@ func (c *simCluster) carryOut(p *plan.Plan) error {
 		for i := range s.Actions {
 			a := &s.Actions[i]
 			if err := c.act(on, a); err != nil {
-				return fmt.Errorf("carry out: store %d, %s of region %d: %w",
+				return simFound(notCarriedOut, "store %d, %s of region %d: %w",
 					s.StoreID, a.Kind, a.RegionID, err)
 			}
 		}

@@ -2,7 +2,6 @@ package planner
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -88,10 +87,10 @@ func (c *simCluster) judge() error {
 			continue
 		}
 		if l == nil {
-			return fmt.Errorf("region %d has no leader", id)
+			return simFound(notServing, "region %d has no leader", id)
 		}
 		if l.state != raftstate.Normal {
-			return fmt.Errorf("region %d stays %s", id, l.state)
+			return simFound(notServing, "region %d stays %s", id, l.state)
 		}
 		leaders = append(leaders, l)
 		if err := c.equal(l, reps); err != nil {
@@ -102,13 +101,13 @@ func (c *simCluster) judge() error {
 	at := 0
 	for _, l := range leaders {
 		if l.span.lo != at {
-			return fmt.Errorf("region %d begins at key %c, the one before ends at key %c", l.region,
-				'a'+l.span.lo, 'a'+at)
+			return simFound(notServing, "region %d begins at key %c, the one before ends at key %c",
+				l.region, 'a'+l.span.lo, 'a'+at)
 		}
 		at = l.span.hi
 	}
 	if at != 26 {
-		return fmt.Errorf("nobody leads the keys from key %c on", 'a'+at)
+		return simFound(notServing, "nobody leads the keys from key %c on", 'a'+at)
 	}
 	return nil
 }
@@ -118,16 +117,16 @@ func (c *simCluster) equal(l *simPeer, reps []*simPeer) error {
 	want := &c.store(l.store).data
 	for _, p := range reps {
 		if !l.lists(p) {
-			return fmt.Errorf("region %d: a peer on store %d that is no member lives on", l.region,
-				p.store)
+			return simFound(notServing, "region %d: a peer on store %d that is no member lives on",
+				l.region, p.store)
 		}
 		if p.applied != l.applied {
-			return fmt.Errorf("region %d: store %d stays behind", l.region, p.store)
+			return simFound(notServing, "region %d: store %d stays behind", l.region, p.store)
 		}
 		have := &c.store(p.store).data
 		for k := l.span.lo; k < l.span.hi; k++ {
 			if x, y := want[k], have[k]; x != y && (x == nil || y == nil || x.sum != y.sum) {
-				return fmt.Errorf("region %d: stores %d and %d differ in key %c",
+				return simFound(writesDiffer, "region %d: stores %d and %d differ in key %c",
 					l.region, l.store, p.store, 'a'+k)
 			}
 		}
@@ -157,25 +156,25 @@ func (c *simCluster) replaced(reps []*simPeer) bool {
 func (c *simCluster) losses(p *plan.Plan, problems []problem.Problem, had, data,
 	gone []bool) (lost int, err error) {
 	now := c.served()
-	if p != nil && p.Losses != nil && slices.ContainsFunc(p.Losses.Ranges,
-		func(r plan.LossRange) bool { return r.Cause == replicastate.LossUnexplained }) {
-		return 0, fmt.Errorf("only the check of the plan has found a loss: %+v", p.Losses.Tables)
-	}
 	for _, w := range c.writes {
 		above := p != nil && p.ToTS != 0 && w.ts > p.ToTS
 		switch {
 		case now[w.id] && above:
-			return 0, fmt.Errorf("%s is above T and still there", w)
+			return 0, simFound(newerWrite, "%s is above T and still there", w)
 		case above || now[w.id] || !had[w.id] || w.id < len(gone) && gone[w.id]:
 		case p != nil && (simNamed(p, problems, w) ||
 			(!data[w.id] || p.ToTS != 0) && c.mayLack(w.key)):
 			lost++
 			if c.calledComplete(w.key) {
-				return 0, fmt.Errorf("%s is lost, and its key is called complete", w)
+				return 0, simFound(writeLost, "%s is lost, and its key is called complete", w)
 			}
 		default:
-			return 0, fmt.Errorf("%s is lost without a word", w)
+			return 0, simFound(writeLost, "%s is lost without a word", w)
 		}
+	}
+	if p != nil && p.Losses != nil && slices.ContainsFunc(p.Losses.Ranges,
+		func(r plan.LossRange) bool { return r.Cause == replicastate.LossUnexplained }) {
+		return 0, simFound(lateLoss, "%+v", p.Losses.Tables)
 	}
 	return lost, nil
 }

@@ -100,7 +100,7 @@ func simulateRivals(seed int64, st simStats) *simFailure {
 	c := newSim(rand.New(rand.NewSource(seed)))
 	c.live(cleanStop, 20+c.rnd.Intn(300))
 	if err := c.checked(); err != nil {
-		return &simFailure{seed: seed, err: fmt.Errorf("a false alarm: %w", err)}
+		return &simFailure{seed: seed, err: simFound(checkObjects, "a false alarm: %w", err)}
 	}
 	order := slices.Clone(c.stores)
 	c.rnd.Shuffle(len(order), func(i, j int) { order[i], order[j] = order[j], order[i] })
@@ -137,23 +137,17 @@ func simulateRivals(seed int64, st simStats) *simFailure {
 // After remove-fail-stores on some stores, a plan leaves one raft group for each key, with equal
 // replicas, and check accepts the stores.
 func TestSimulatorRivals(t *testing.T) {
-	first, n := int64(1), int64(*simSeeds)
-	if *simSeed != 0 {
-		first, n = *simSeed, 1
-	}
-	st, failed := simStats{}, map[string][]*simFailure{}
-	for seed := range fixtures.Every(10, first, first+n-1) {
-		if f := simulateRivals(seed, st); f != nil {
-			failed[f.cause()] = append(failed[f.cause()], f)
-		}
+	first, last := simRange(t)
+	seeds := slices.Collect(fixtures.Every(10, first, last))
+	st, failed := simStats{}, simFailures{}
+	for _, seed := range seeds {
+		failed.add(simulateRivals(seed, st))
 	}
 	t.Log(st)
-	if n > 1 && !fixtures.Sampled() && (st["nobody went on"] == 0 || st["one side went on"] == 0) {
+	if first < last && !fixtures.Sampled() &&
+		(st["nobody went on"] == 0 || st["one side went on"] == 0) {
 		t.Errorf("check has not found rivals of both kinds: %v", st)
 	}
-	for _, fs := range failed {
-		f := slices.MinFunc(fs, func(a, b *simFailure) int { return len(a.story) - len(b.story) })
-		t.Errorf("%d of %d clusters. The smallest: -sim-seed %d\n%v\n%s", len(fs), n, f.seed, f.err,
-			f.story)
-	}
+	failed.report(t, len(seeds),
+		func(fs []*simFailure) *simFailure { return slices.MinFunc(fs, bySizeOfStory) })
 }

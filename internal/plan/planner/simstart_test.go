@@ -95,7 +95,7 @@ func (c *simCluster) restart() error {
 	}
 	c.steady = false
 	if c.crash != "" {
-		return fmt.Errorf("TiKV: %s", c.crash)
+		return simFound(notServing, "TiKV: %s", c.crash)
 	}
 	return nil
 }
