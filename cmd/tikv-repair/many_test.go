@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"flag"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -14,11 +15,12 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
-var assertsTime = flag.Bool("timed", false, "assert processor times, as make bench does")
+var isBenchmark = flag.Bool("timed", false, "measure the costs, as make bench does")
 
 // A store of 100,000 tables opens and answers at the cost of its MANIFEST and one read a table, and
 // no more descriptors are open than a shell allows. What exactly is read is seen in tests/many.
@@ -26,12 +28,14 @@ func TestManyTables(t *testing.T) {
 	fixtures.Long(t)
 	manyTables := fixtures.Sample(10_000, 100_000)
 	dir := filepath.Join(fixtures.Dir(t, "single-levels"), "data")
+	var last *exec.Cmd
 	run := func(into any, args ...string) time.Duration {
 		t.Helper()
 		args = append(args, "--json", "--progress=none", dir)
 		cmd := exec.Command("sh", append([]string{"-c", `ulimit -n 512 && exec tikv-repair "$@"`,
 			"sh"}, args...)...)
 		cmd.Dir = t.TempDir() // for the file of deleted rows
+		last = cmd
 		var out, errs bytes.Buffer
 		cmd.Stdout, cmd.Stderr = &out, &errs
 		began := time.Now()
@@ -53,19 +57,25 @@ func TestManyTables(t *testing.T) {
 	if err := many.Link(fsys.NewOS(), dir, ts, manyTables); err != nil {
 		t.Fatal(err)
 	}
-	if !*assertsTime {
+	if !*isBenchmark {
 		inspect()
 		return
 	}
 	cpu := leastOfThree(inspect) - start
+	meter := must(gate.StartMeter())
+	inspect()
+	used, sheet := must(meter.Read(last)), gate.NewSheet(fmt.Sprint("open ", manyTables, " SSTs"))
+	sheet.Usage("inspect", used)
+	sheet.Value("inspect: calls that read", gate.Calls, used.Reads)
 	// How fast a machine is says nothing about the tool: the measure is what it takes to open each
 	// file once and to read its end. The tool decodes what it reads, too.
 	floor := leastOfThree(func() time.Duration {
 		return readEnds(t, filepath.Join(dir, "db"), manyTables)
 	})
-	if cpu > 3*floor {
-		t.Errorf("inspect took %v of processor time, %v are enough to read the ends of all tables",
-			cpu, floor)
+	sheet.TimeGoal("times the processor time of reading their ends", cpu.Seconds()/floor.Seconds(),
+		gate.AtMost(3))
+	if err := sheet.Close(); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -21,12 +21,12 @@ const savesNoRows = "--deleted-rows=none"
 
 const busyHead = "| transactions a second | processor, s | MiB |\n|---|---|---|\n"
 
-// busy measures the repair at two rates, and fails if it is beyond its bounds.
+// busy measures the repair at two rates.
 func (b *runner) busy(s shape, _ float64) error {
 	out := b.table(s.name, busyHead)
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
-	repair := costCase{command: oneLeft + " --quick --yes"}
+	repair := costCase{name: "recover", command: oneLeft + " --quick --yes"}
 	var used [2]usage
 	for i, rate := range []int{busyRate, busyRate * grownBy} {
 		dir, err := b.generateInChild(s.name, rate)
@@ -39,14 +39,16 @@ func (b *runner) busy(s shape, _ float64) error {
 		if used[i], _, err = b.measureCost(repair, dir, work); err != nil {
 			return err
 		}
-		out.add("| %d | %.1f | %d |", rate, used[i].cpu, used[i].rss>>20)
+		out.add("| %d | %.1f | %d |", rate, used[i].cpu, used[i].Memory>>20)
+		b.sheet.Usage(fmt.Sprint(rate, " a second"), used[i].Usage)
 	}
 	fmt.Println()
 	if b.only == "generate" {
 		return nil
 	}
 	const anySize = 1 // the shape has no bound on reads
-	return repair.judge(used[0], used[1], anySize)
+	repair.noteGoals(b.sheet, used[0], used[1], anySize)
+	return nil
 }
 
 // busyStore has 20 seconds of transactions, each with new rows in 4 of 40 regions. Ten replicas

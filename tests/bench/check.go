@@ -52,7 +52,8 @@ func (b *runner) checks(dir string, size int64) error {
 			if i == 0 || u.wall < s.best.wall {
 				s.best.wall = u.wall
 			}
-			s.best.rss = max(s.best.rss, u.rss)
+			s.best.Read, s.best.Written = max(s.best.Read, u.Read), max(s.best.Written, u.Written)
+			s.best.Memory = max(s.best.Memory, u.Memory)
 			if s.rate == nil {
 				continue
 			}
@@ -75,9 +76,11 @@ func (b *runner) checks(dir string, size int64) error {
 			rate = strings.Repeat(" ", len(rate))
 		}
 		fmt.Printf("  %-6s %7.2f s (%6.2f)  %s  rss %4d MB  %s\n", s.name, s.best.wall, s.best.cpu,
-			rate, s.best.rss>>20, more)
+			rate, s.best.Memory>>20, more)
 	}
 	open, pure, sums, check := sides[0], sides[1], sides[2], sides[3]
+	b.sheet.Usage("check --checksums", sums.best.Usage)
+	b.sheet.Usage("check", check.best.Usage)
 	net := func(s *side) float64 { return max(s.best.cpu-open.best.cpu, 1e-3) }
 	fmt.Printf("  checksums at %.0f%% of the pure rate by the clock, at %.0f%% by the processor "+
 		"without opening\n",

@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 // incident is one case of the cluster.
@@ -85,13 +86,15 @@ func (b *runner) cluster(s shape, scale float64) error {
 		if err != nil {
 			return err
 		}
+		stores := len(r.dirs())
+		b.sheet.Usage(in.name, u.Usage)
+		b.sheet.Value(in.name+": replicas deleted", gate.Count, int64(stores*size.regions-left))
 		if len(r.force) > 0 {
 			in.name += ", with `" + strings.Join(r.force, " ") + "`"
 		}
-		stores := len(r.dirs())
 		out.add("| %s | %.2f | %.0f | %.1f | %d | %d | %.1f | %.1f |", in.name,
-			float64(u.read)/float64(bytes/replicas*int64(stores)), float64(u.written)/1e6, u.cpu,
-			u.rss>>20, stores*size.regions-left, u.wall, cold.wall)
+			float64(u.Read)/float64(bytes/replicas*int64(stores)), float64(u.Written)/1e6, u.cpu,
+			u.Memory>>20, stores*size.regions-left, u.wall, cold.wall)
 	}
 	fmt.Println()
 	return nil

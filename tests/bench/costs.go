@@ -13,6 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 // The shape "costs" has outages whose cost could grow faster than their size. Each runs at one
@@ -82,8 +83,8 @@ var costCases = []costCase{
 const costsHead = "| case | input | processor, s | MiB | ten times the input, s | MiB | ratio |\n" +
 	"|---|---|---|---|---|---|---|\n"
 
-// costs measures all cases, and fails if one is beyond its bounds.
-func (b *runner) costs(s shape, _ float64) (failed error) {
+// costs measures all cases.
+func (b *runner) costs(s shape, _ float64) error {
 	out := b.table(s.name, costsHead)
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
@@ -102,24 +103,22 @@ func (b *runner) costs(s shape, _ float64) (failed error) {
 			if used[i], bytes, err = b.measureCost(c, dir, work); err != nil {
 				return fmt.Errorf("%s %d: %w", c.name, size, err)
 			}
+			b.sheet.Usage(fmt.Sprint(c.name, " ", size), used[i].Usage)
 		}
 		if b.only == "generate" {
 			continue
 		}
 		small, large := used[0], used[1]
 		out.add("| %s | %d %s | %.1f | %d | %.1f | %d | %.1f |", c.name, c.size, c.what, small.cpu,
-			small.rss>>20, large.cpu, large.rss>>20, large.cpu/small.cpu)
+			small.Memory>>20, large.cpu, large.Memory>>20, large.cpu/small.cpu)
 		largeByName[c.name] = large
-		err := c.judge(small, large, bytes)
+		c.noteGoals(b.sheet, small, large, bytes)
 		if c.twin != "" {
-			err = errors.Join(err, judgeHotRow(large, largeByName[c.twin]))
-		}
-		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("%s: %w", c.name, err))
+			c.noteGoalsOfHotRow(b.sheet, large, largeByName[c.twin])
 		}
 	}
 	fmt.Println()
-	return failed
+	return nil
 }
 
 // measureCost runs the command of a case on copies of the stores in dir. It also returns their
@@ -141,20 +140,19 @@ func (b *runner) measureCost(c costCase, dir, work string) (u usage, bytes int64
 	return u, bytes, err
 }
 
-// judge returns the bounds that a case breaks. bytes is the size of the larger stores.
-func (c costCase) judge(small, large usage, bytes int64) (broken error) {
-	check := func(holds bool, format string, args ...any) {
-		if !holds {
-			broken = errors.Join(broken, fmt.Errorf(format, args...))
-		}
+// noteGoals notes the bounds of a case. bytes is the size of the larger stores.
+func (c costCase) noteGoals(s *gate.Sheet, small, large usage, bytes int64) {
+	s.TimeGoal(c.name+": growth of the processor time", large.cpu/small.cpu,
+		gate.AtMost(mostTimeGrowth))
+	s.MemoryGoal(c.name, large.Memory, cmp.Or(c.memory, defaultMemory))
+	if c.constantMemory {
+		s.Goal(c.name+": growth of the memory", float64(large.Memory)/float64(small.Memory),
+			gate.AtMost(mostMemoryGrowth))
 	}
-	times, memory := large.cpu/small.cpu, float64(large.rss)/float64(small.rss)
-	read := float64(large.read) / float64(bytes)
-	check(times <= mostTimeGrowth, "%.1f times the processor time", times)
-	check(large.rss <= cmp.Or(c.memory, defaultMemory), "%d MiB of memory", large.rss>>20)
-	check(!c.constantMemory || memory <= mostMemoryGrowth, "%.1f times the memory", memory)
-	check(!c.readsOnce || read <= mostRead, "it reads the stores %.1f times", read)
-	return broken
+	if c.readsOnce {
+		s.Goal(c.name+": passes over the stores", float64(large.Read)/float64(bytes),
+			gate.AtMost(mostRead))
+	}
 }
 
 // writeCostCase writes the stores of a case below dir.

@@ -32,7 +32,7 @@ func (b *runner) dump(s shape, scale float64) error {
 		})
 		if err == nil {
 			fmt.Printf("  %-12s %7.2f s (%6.2f)  %9.0f rows/s  rss %4d MB\n", name, u.wall, u.cpu,
-				rows/u.wall, u.rss>>20)
+				rows/u.wall, u.Memory>>20)
 		}
 		return u, err
 	}
@@ -49,9 +49,13 @@ func (b *runner) dump(s shape, scale float64) error {
 	ours, err := median("dump", func() (usage, error) {
 		return run(b.ours, "dump", "--format", "sql", "--progress=none", "--at", at, "-o", out, dir)
 	})
-	if err != nil || peer != nil {
-		fmt.Printf("  no mariadb-dump to compare with: %v\n\n", peer)
+	if err != nil {
 		return err
+	}
+	b.sheet.Usage("dump", ours.Usage)
+	if peer != nil {
+		fmt.Printf("  no mariadb-dump to compare with: %v\n\n", peer)
+		return nil
 	}
 	home, err := os.MkdirTemp("", "maria")
 	if err != nil {

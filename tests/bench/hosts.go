@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 // This file runs a command whose directories are each on a host of their own, and measures each
@@ -42,6 +44,10 @@ type cost struct {
 	Read, Written, FromDisk int64
 	// OldRead is the part of Read that is from the SSTs of the old rows; see terminal.oldDB.
 	OldRead int64
+}
+
+func (c cost) usage() gate.Usage {
+	return gate.Usage{Read: c.Read, Written: c.Written, Memory: c.RSS}
 }
 
 // costOf adds the traffic of a process and its ended children to their usage.
@@ -151,7 +157,8 @@ type terminal struct {
 func (t terminal) run(args []string, watch func(line string)) (typed, error) {
 	ssh, costs := filepath.Join(t.home, "login"), filepath.Join(t.home, "costs")
 	if err := errors.Join(os.WriteFile(ssh, []byte(sshScript), 0o755),
-		os.WriteFile(costs, nil, 0o644), adoptOrphans(), evict(t.home)); err != nil {
+		os.WriteFile(costs, nil, 0o644), adoptOrphans(), evict(t.home),
+		gate.ForgetPeak()); err != nil {
 		return typed{}, err
 	}
 	cmd := exec.Command(t.program, args...)

@@ -1,13 +1,12 @@
 package main
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 // Each case with a hot row has a twin, in which the same versions belong to as many rows.
@@ -15,15 +14,11 @@ import (
 // mostOfTwin bounds the processor time and the memory of a hot row, as a multiple of its twin's.
 const mostOfTwin = 2
 
-// judgeHotRow returns the bounds that a case with a hot row breaks.
-func judgeHotRow(hot, twin usage) (broken error) {
-	if times := hot.cpu / twin.cpu; times > mostOfTwin {
-		broken = fmt.Errorf("%.1f times the processor time of many rows", times)
-	}
-	if times := float64(hot.rss) / float64(twin.rss); times > mostOfTwin {
-		broken = errors.Join(broken, fmt.Errorf("%.1f times the memory of many rows", times))
-	}
-	return broken
+func (c costCase) noteGoalsOfHotRow(s *gate.Sheet, hot, twin usage) {
+	s.TimeGoal(c.name+": times the processor time of many rows", hot.cpu/twin.cpu,
+		gate.AtMost(mostOfTwin))
+	s.Goal(c.name+": times the memory of many rows", float64(hot.Memory)/float64(twin.Memory),
+		gate.AtMost(mostOfTwin))
 }
 
 // handleOf gives the handle of the row that gets a version.

@@ -2,13 +2,13 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -22,8 +22,8 @@ const (
 var largeSizes = []int{1_000, 10_000, 100_000}
 
 // large runs the commands on stores of several sizes. The versions newer than T, and the regions
-// that lost their quorum, are the same in all of them. It fails if a command takes more than
-// maxMemory, or if its time grows much faster than the store.
+// that lost their quorum, are the same in all of them. No command should take more than
+// maxMemory, or a time that grows much faster than the store.
 func (b *runner) large(s shape, _ float64) error {
 	fmt.Printf("%s: %s; seconds of processor time, peak of the memory\n", s.name, s.what)
 	small, work, out := filepath.Join(b.dir, "small"), filepath.Join(b.dir, "work"),
@@ -59,7 +59,6 @@ func (b *runner) large(s shape, _ float64) error {
 		}
 		dirs = append(dirs, dir)
 	}
-	var failed error
 	for _, command := range []string{
 		"inspect", "check", "collect -o " + out,
 		"recover --dry-run --failed-stores 1002,1003",
@@ -79,19 +78,18 @@ func (b *runner) large(s shape, _ float64) error {
 			if err != nil {
 				return err
 			}
-			fmt.Printf("  %7d: %6.2f s %4d MB", largeSizes[i], u.cpu, u.rss>>20)
-			if u.rss > maxMemory {
-				failed = errors.Join(failed, fmt.Errorf("%s: %d MB of memory", name, u.rss>>20))
-			}
-			// Twice as long as it should: other work on the machine disturbs less.
-			if i > 1 && u.cpu > 2*last*float64(largeSizes[i]/largeSizes[i-1]) {
-				failed = errors.Join(failed, fmt.Errorf("%s: the time grows faster than the store",
-					name))
+			fmt.Printf("  %7d: %6.2f s %4d MB", largeSizes[i], u.cpu, u.Memory>>20)
+			title := fmt.Sprintf("%s, %d regions", strings.TrimSuffix(name, " -o"), largeSizes[i])
+			b.sheet.Usage(title, u.Usage)
+			b.sheet.MemoryGoal(title, u.Memory, maxMemory)
+			if i > 1 { // twice as long as it should: other work on the machine disturbs less
+				b.sheet.TimeGoal(title+": growth of the processor time", u.cpu/last,
+					gate.AtMost(2*float64(largeSizes[i]/largeSizes[i-1])))
 			}
 			last = u.cpu
 		}
 		fmt.Println()
 	}
 	fmt.Println()
-	return failed
+	return nil
 }

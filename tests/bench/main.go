@@ -25,6 +25,7 @@
 //	             is repaired
 //	BENCH_SHAPES names, comma separated (default all but recent-x10, cluster-x10, many-files, large
 //	             and site)
+//	BENCH_RECORD "1": the bytes, counts and memory of this run become the records of package gate
 //	BENCH_SITE   the sizes of site, in percent of 10 GB a store (default 20,100)
 //	BENCH_OLD    the sizes of pasted, in MB of old rows in a store (default 2000,20000)
 //	BENCH_OUTAGE the outages of pasted, comma separated (default lost2,lost3,restore,rewind);
@@ -52,6 +53,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 )
 
@@ -141,7 +143,6 @@ func bench() error {
 		"whole process; rss is the peak\n\n", runtime.NumCPU(), scale, runs)
 	onlyNamed := []string{grown.name, largeCluster.name, linked.name, large.name, site.name}
 	var failed error
-	// quick comes last: it runs in this process, whose peak of memory all later children report.
 	for _, s := range append(slices.Clone(shapes), release, values, tables, cluster, tenfold,
 		grown, largeCluster, linked, large, costs, busy, site, regionsShape, pasted, reentered,
 		quick) {
@@ -180,7 +181,12 @@ func bench() error {
 		case pasted.name:
 			run = b.pasted
 		}
-		if err := run(s.scaled(scale), scale); err != nil {
+		b.sheet = gate.NewSheet(s.nameAt(scale))
+		err := run(s.scaled(scale), scale)
+		if err == nil { // a run that has failed must not become a record
+			err = b.sheet.Close()
+		}
+		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("%s: %w", s.name, err))
 		}
 	}
@@ -195,6 +201,7 @@ type runner struct {
 	runs                               int
 	only                               string // BENCH_ONLY
 	tables                             []*table
+	sheet                              *gate.Sheet // of the shape that runs
 }
 
 // table is a table of docs/comparison.md or tests/bench/README.md.
@@ -248,16 +255,9 @@ func (b *runner) build() error {
 type usage struct {
 	wall, cpu float64 // seconds
 	stolen    float64 // seconds in which the host of a virtual machine kept a core from it
-	rss       int64   // bytes, peak
-	traffic
+	gate.Usage
 	saved       int64 // bytes, in the files that it has left in its current directory
 	out, errOut string
-}
-
-// traffic counts system calls on files.
-type traffic struct {
-	read, written int64 // bytes
-	reads         int64 // calls
 }
 
 // median runs a side on fresh copies of a store, and leaves what the last one made of it.
@@ -316,7 +316,7 @@ func runExpecting(status int, name string, args ...string) (usage, error) {
 	cmd.Dir = dir
 	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
-	earlier, err := transferred()
+	meter, err := gate.StartMeter()
 	if err != nil {
 		return usage{}, err
 	}
@@ -329,15 +329,9 @@ func runExpecting(status int, name string, args ...string) (usage, error) {
 			err, status, out.String(), errs.String())
 	}
 	u.cpu = (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds()
-	if ru, ok := cmd.ProcessState.SysUsage().(*syscall.Rusage); ok {
-		u.rss = ru.Maxrss << 10
-	}
-	now, err := transferred()
-	if err != nil {
+	if u.Usage, err = meter.Read(cmd); err != nil {
 		return u, err
 	}
-	u.traffic = traffic{now.read - earlier.read, now.written - earlier.written,
-		now.reads - earlier.reads}
 	u.saved, err = treeBytes(dir)
 	return u, err
 }
@@ -351,16 +345,6 @@ func stolen() float64 {
 		return n / ticks
 	}
 	return 0
-}
-
-// transferred returns the traffic of this process and its ended children.
-func transferred() (t traffic, err error) {
-	text, err := os.ReadFile("/proc/self/io")
-	if err == nil {
-		_, err = fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d", &t.read, &t.written,
-			&t.reads)
-	}
-	return t, err
 }
 
 var roundLine = regexp.MustCompile(`round \d+ max_commit_ts (\d+)`)
@@ -391,8 +375,8 @@ func (b *runner) generate(s shape, scale float64) (dir string, rounds []string, 
 }
 
 // generateInChild returns the directory with the stores of site, pasted, busy, or a case of
-// costs, release or values. Another process writes them if they are not there: the peak of memory
-// of this one would count for all later children.
+// costs, release or values. Another process writes them if they are not there: the memory of this
+// one would count for later children.
 func (b *runner) generateInChild(name string, size int) (string, error) {
 	dir := filepath.Join(b.dir, fmt.Sprintf("%s-%d", name, size))
 	if _, err := os.Stat(dir); err == nil {

@@ -31,13 +31,15 @@ func (b *runner) manyFiles(s shape, scale float64) error {
 		}
 	}
 	fmt.Printf("%s: %s\n", s.name, s.what)
+	var u usage
 	for range 2 { // the first one may find the directory's entries on the disk
-		u, err := run(b.ours, "inspect", "--json", "--progress=none", dir)
+		u, err = run(b.ours, "inspect", "--json", "--progress=none", dir)
 		if err != nil {
 			return err
 		}
-		fmt.Printf("  inspect %7.3f s (%6.3f)  rss %4d MB\n", u.wall, u.cpu, u.rss>>20)
+		fmt.Printf("  inspect %7.3f s (%6.3f)  rss %4d MB\n", u.wall, u.cpu, u.Memory>>20)
 	}
+	b.sheet.Usage("inspect", u.Usage)
 	fmt.Println()
 	return nil
 }

@@ -54,6 +54,7 @@ func (b *runner) cores(name, dir string, here []string, args ...string) error {
 	if err != nil {
 		return err
 	}
+	b.sheet.Usage(name, u.Usage)
 	if err := clone(dir, work); err != nil {
 		return err
 	}

@@ -1,10 +1,11 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 // This file has the tables and the goals of the shape "pasted".
@@ -23,12 +24,13 @@ const (
 		"| read, MB | from the disk, MB | written, MB |\n|---|---|---|---|---|---|---|---|---|---|\n"
 	routesHead = "| outage | old rows, GB | repair | seconds | passes | MiB |\n" +
 		"|---|---|---|---|---|---|\n"
-	goalsHead = "| in one run | outage | goal | measured | |\n|---|---|---|---|---|\n"
 )
 
 func (r route) String() string { return r.name + ", " + r.choice.name }
 
 func (r route) gigabytes() float64 { return float64(r.megabytes) / 1000 }
+
+func (r route) nameAndSize() string { return fmt.Sprintf("%s, %g GB", r, r.gigabytes()) }
 
 func (r route) repair() typed { return r.commands[len(r.commands)-2] }
 
@@ -79,37 +81,28 @@ func (b *runner) reportRoute(r route) {
 			lead, memory = strings.Repeat("| ", 3), max(memory, h.RSS)
 		}
 	}
+	b.sheet.Usage(r.nameAndSize()+", busiest host", gate.Usage{Memory: memory,
+		Read:    busiest(r.commands, func(c cost) int64 { return c.Read }),
+		Written: busiest(r.commands, func(c cost) int64 { return c.Written })})
 	b.table(pasted.name+": entire paths", routesHead).add("| %s | %g | %s | %.1f | %.3f | %d |", r,
 		r.gigabytes(), r.repair().title(), r.seconds(), r.passes(r.commands...), memory>>20)
 }
 
-// judgeRoutes prints the goals, and fails for each that is missed.
-func (b *runner) judgeRoutes(all []route) (failed error) {
-	judge := func(what, where string, measured, most float64, unit string) {
-		verdict := "met"
-		if measured > most {
-			verdict = "**missed**"
-			failed = errors.Join(failed, fmt.Errorf("%s (%s): %.2f%s", what, where, measured, unit))
-		}
-		b.table(pasted.name+": goals", goalsHead).add("| %s | %s | at most %g%s | %.2f%s | %s |",
-			what, where, most, unit, measured, unit, verdict)
-	}
+func (b *runner) noteGoals(all []route) {
 	for _, r := range all {
-		where := fmt.Sprintf("%s, %g GB", r, r.gigabytes())
+		name := r.nameAndSize()
 		switch {
 		case r.choice.readsAll:
-			judge("`recover --to-ts` without `--quick`", where, r.passes(r.repair()), mostPasses,
-				" passes")
+			b.sheet.Goal(name+": passes of the repair", r.passes(r.repair()),
+				gate.AtMost(mostPasses))
 		case r.isLostSite():
-			judge("old rows that the pasted commands read", where, 100*r.oldShare, mostOldRead,
-				" %")
+			b.sheet.Goal(name+": % of the old rows read", 100*r.oldShare, gate.AtMost(mostOldRead))
 			for _, small := range all {
 				if small.String() == r.String() && grownBy*small.megabytes == r.megabytes {
-					judge("the time, with ten times the old rows", where,
-						r.seconds()/small.seconds(), mostSlowdown, " times")
+					b.sheet.TimeGoal(name+": growth of the time with the old rows",
+						r.seconds()/small.seconds(), gate.AtMost(mostSlowdown))
 				}
 			}
 		}
 	}
-	return failed
 }

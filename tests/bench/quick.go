@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 	"github.com/tikv-repair/tikv-repair/tests/many"
 	"github.com/tikv-repair/tikv-repair/tests/repairs"
 )
@@ -29,8 +29,8 @@ const (
 
 // quick counts the bytes of SSTs that recover --quick reads after lost stores. Three clusters have
 // the same logs, and updates of the same keys. The second has ten times the idle rows, and the
-// third ten times the regions. It fails if the reads grow with the idle rows.
-func (b *runner) quick(s shape, _ float64) (failed error) {
+// third ten times the regions. The reads should not grow with the idle rows.
+func (b *runner) quick(s shape, _ float64) error {
 	small := clusterSize{regions: clusterRegions, rows: quickRows, peers: quickPeers,
 		stores: 2, activeRows: quickRows, idle: 48 * time.Hour}
 	sizes := [...]clusterSize{small, small, small}
@@ -52,6 +52,7 @@ func (b *runner) quick(s shape, _ float64) (failed error) {
 	defer os.RemoveAll(work)
 	for left := 1; left <= small.stores; left++ {
 		for _, t := range []string{"none", "consistent"} {
+			name := fmt.Sprintf("%d left, T %s", left, t)
 			var mb [len(sizes)]float64
 			for i, dir := range dirs {
 				if err := clone(dir, work); err != nil {
@@ -62,16 +63,17 @@ func (b *runner) quick(s shape, _ float64) (failed error) {
 					return err
 				}
 				mb[i] = float64(n) / 1e6
+				b.sheet.Value(fmt.Sprintf("%s, %d regions of %d rows: bytes read from SSTs", name,
+					sizes[i].regions, sizes[i].rows), gate.Bytes, n)
 			}
 			out.add("| %d of %d | %s | %.1f | %.1f | %.2f | %.1f | %.2f |", quickPeers-left,
 				quickPeers, t, mb[0], mb[1], mb[1]/mb[0], mb[2], mb[2]/mb[0])
-			if mb[1] > mostQuickGrowth*mb[0] {
-				failed = errors.Join(failed, fmt.Errorf("%d left, T %s: the reads grow", left, t))
-			}
+			b.sheet.Goal(name+": growth of the reads with the idle rows", mb[1]/mb[0],
+				gate.AtMost(mostQuickGrowth))
 		}
 	}
 	fmt.Println()
-	return failed
+	return nil
 }
 
 // quickReads repairs the stores that are left, and returns the bytes that it has read from SSTs.

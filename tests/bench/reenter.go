@@ -49,10 +49,9 @@ func (b *runner) reenter(s shape, scale float64) error {
 			}
 			results.add("| %s | %d | %.2f s | %.2f s | %.1f |", w.name, transactions, theirs,
 				ours.wall, theirs/ours.wall)
-			// A child inherits the peak of this process, so its own is at most that high.
-			if ours.rss > 512<<20 {
-				return fmt.Errorf("%s: %d MiB are above the default --memory", w.name, ours.rss>>20)
-			}
+			name := fmt.Sprintf("%s, %d transactions", w.name, transactions)
+			b.sheet.Usage(name, ours.Usage)
+			b.sheet.MemoryGoal(name, ours.Memory, defaultMemory)
 		}
 	}
 	return nil

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -47,8 +46,8 @@ var regionsCases = []regionsCase{fleetOf(6), fleetOf(51),
 const regionsHead = "| case | command | busiest host: processor, s | MiB | written, MB | " +
 	"control host: processor, s | MiB |\n|---|---|---|---|---|---|---|\n"
 
-// regions measures the cases, and fails if a host takes more than the default --memory.
-func (b *runner) regions(s shape, _ float64) (failed error) {
+// regions measures the cases. No host should take more than the default --memory.
+func (b *runner) regions(s shape, _ float64) error {
 	out := b.table(s.name, regionsHead)
 	t := terminal{program: b.ours, self: b.self, home: filepath.Join(b.dir, "work")}
 	defer os.RemoveAll(t.home)
@@ -71,13 +70,13 @@ func (b *runner) regions(s shape, _ float64) (failed error) {
 			}
 			out.add("| %s | `%s` | %.1f | %d | %.0f | %.1f | %d |", c.what, command, host.CPU,
 				host.RSS>>20, float64(host.Written)/1e6, control.CPU, control.RSS>>20)
-			if host.RSS > defaultMemory {
-				failed = errors.Join(failed, fmt.Errorf("%s: %s takes %d MiB on a host", c.what,
-					command, host.RSS>>20))
-			}
+			name := fmt.Sprintf("%s-%d, %s", c.name, c.size, command)
+			b.sheet.Usage(name+", control host", control.usage())
+			b.sheet.Usage(name+", busiest host", host.usage())
+			b.sheet.MemoryGoal(name+", busiest host", host.RSS, defaultMemory)
 		}
 	}
-	return failed
+	return nil
 }
 
 // run returns the cost of the control host, and the highest costs of the other hosts.
@@ -104,7 +103,7 @@ func (c regionsCase) run(t terminal, command string) (control, host cost, _ erro
 	}
 	for _, h := range done.costs[min(1, len(done.costs)-1):] {
 		host = cost{CPU: max(host.CPU, h.CPU), RSS: max(host.RSS, h.RSS),
-			Written: max(host.Written, h.Written)}
+			Read: max(host.Read, h.Read), Written: max(host.Written, h.Written)}
 	}
 	return done.costs[0], host, nil
 }

@@ -8,13 +8,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 // The shape "release" compares reset, as users type it, with the way of tikv-ctl. It has the cases
 // of genrelease.go, and the stores of shapes.go.
 
-// The goals are multiples of the speed of tikv-ctl's way. At BENCH_SCALE=1 or above, the shape
-// fails if it misses one.
+// The goals are multiples of the speed of tikv-ctl's way. They are meant for BENCH_SCALE=1 or
+// above: in smaller stores, fixed costs decide.
 const flushedGoal, compactedGoal = 3, 2
 
 // rewindCase is one row of the table.
@@ -38,27 +40,22 @@ func (b *runner) release(_ shape, scale float64) error {
 	if err != nil || b.only == "generate" {
 		return err
 	}
-	var missed error
-	check := func(holds bool, goal, title string) {
-		if !holds && scale >= 1 { // in smaller stores, fixed costs decide
-			missed = errors.Join(missed, fmt.Errorf("%s: missed the goal for %s", title, goal))
-		}
-	}
 	var took []float64
 	for _, c := range cases {
 		ctl, reset, err := b.measureRewind(c)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.title, err)
 		}
-		check(ctl.wall >= c.goal*reset.wall, "the speed", c.title)
-		check(reset.rss <= defaultMemory, "the memory", c.title)
+		b.sheet.TimeGoal(c.title+": times as fast as tikv-ctl's way", ctl.wall/reset.wall,
+			gate.AtLeast(c.goal))
+		b.sheet.MemoryGoal(c.title, reset.Memory, defaultMemory)
 		took = append(took, reset.wall)
 	}
 	growth := took[tenfoldCase] / took[modelCase]
 	b.table(release.name, releaseHead).add(
 		"\nTen times the updates take %.1f times as long.", growth)
-	check(growth <= mostTimeGrowth, "the growth", cases[tenfoldCase].title)
-	return missed
+	b.sheet.TimeGoal("growth of the time with the updates", growth, gate.AtMost(mostTimeGrowth))
+	return nil
 }
 
 // releaseCases are for BENCH_SCALE=1. tenfoldCase is modelCase with ten times the data.
@@ -123,16 +120,18 @@ func (b *runner) measureRewind(c rewindCase) (ctl, reset usage, _ error) {
 		return ctl, reset, err
 	}
 	ctl, reset = used[0], used[1]
+	b.sheet.Usage(c.title+", reset", reset.Usage)
 	var saving usage
 	if strings.Contains(reset.out, " deleted-rows ") { // the file is left to that command
 		saving, err = run(b.ours, append([]string{"deleted-rows", "--progress=none"}, stores...)...)
 		if err != nil {
 			return ctl, reset, err
 		}
+		b.sheet.Usage(c.title+", deleted-rows", saving.Usage)
 	}
 	b.table(release.name, releaseHead).add(
 		"| %s | %.1f | %.2f | %.1f | %g | %.2f | %d | %.1f | %d |",
 		c.title, ctl.wall, reset.wall, ctl.wall/reset.wall, c.goal, reset.cpu/reset.wall,
-		reset.rss>>20, reset.wall+saving.wall, (reset.saved+saving.saved)/1e6)
+		reset.Memory>>20, reset.wall+saving.wall, (reset.saved+saving.saved)/1e6)
 	return ctl, reset, nil
 }

@@ -59,7 +59,7 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 	defer os.RemoveAll(work)
 	line := func(name string, u usage, more string) {
 		fmt.Printf("  %-6s %7.2f s (%6.2f)  %7.0f MB/s  rss %4d MB  %s\n", name, u.wall, u.cpu,
-			float64(size)/1e6/u.wall, u.rss>>20, more)
+			float64(size)/1e6/u.wall, u.Memory>>20, more)
 	}
 	var sums []string
 	sum := func() error {
@@ -102,6 +102,7 @@ func (b *runner) compare(s shape, dir string, rounds []string, above int, size i
 		return fmt.Errorf("the data differ afterwards: ctl %s, br %s, ours %s", sums[0], sums[1],
 			sums[2])
 	}
+	b.sheet.Usage("reset, "+s.runs[above], ours.Usage)
 	fmt.Printf("  data equal (%s)\n", sums[2])
 	return nil
 }

@@ -1,6 +1,9 @@
 package main
 
-import "fmt"
+import (
+	"fmt"
+	"slices"
+)
 
 // shape is one generated store. Numbers are for scale 1: 6 million write records.
 type shape struct {
@@ -110,6 +113,15 @@ func (s shape) scaled(by float64) shape {
 		s.file = max(64<<10, int(float64(s.file)*by))
 	}
 	return s
+}
+
+// nameAt returns the name of the shape in the records. It has the scale if that changes the stores.
+func (s shape) nameAt(scale float64) string {
+	scaled := []string{release.name, cluster.name, largeCluster.name, reentered.name}
+	if s.keys == 0 && !slices.Contains(scaled, s.name) {
+		return s.name
+	}
+	return fmt.Sprintf("%s at scale %g", s.name, scale)
 }
 
 func (s shape) args() []string {

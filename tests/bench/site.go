@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 const siteHead = "| command | seconds | processor, s | read | times `inspect` | memory, MiB |\n" +
@@ -62,9 +64,8 @@ func (b *runner) site(s shape, _ float64) (failed error) {
 	return failed
 }
 
-// measureSite runs each command once, with a cold cache. It fails if one reads too much, or if the
-// estimates of recover are far off.
-func (b *runner) measureSite(s shape, percent int) (failed error) {
+// measureSite runs each command once, with a cold cache.
+func (b *runner) measureSite(s shape, percent int) error {
 	dir, err := b.generateInChild(s.name, percent)
 	if err != nil || b.only == "generate" {
 		return err
@@ -92,19 +93,26 @@ func (b *runner) measureSite(s shape, percent int) (failed error) {
 		if err != nil {
 			return err
 		}
-		opening = cmp.Or(opening, float64(u.read))
-		ofStores, ofInspect := float64(u.read)/float64(bytes), float64(u.read)/opening
+		opening = cmp.Or(opening, float64(u.Read))
+		ofStores, ofInspect := float64(u.Read)/float64(bytes), float64(u.Read)/opening
 		out.add("| `%s` | %.0f | %.0f | %.2f | %.1f | %d |", c.name, u.wall, u.cpu, ofStores,
-			ofInspect, u.rss>>20)
-		if c.ofStores > 0 && ofStores > c.ofStores || c.ofInspect > 0 && ofInspect > c.ofInspect {
-			failed = errors.Join(failed, fmt.Errorf("at %d %%, %s reads too much", percent, c.name))
+			ofInspect, u.Memory>>20)
+		name := fmt.Sprintf("%d %%, %s", percent, c.name)
+		b.sheet.Usage(name, u.Usage)
+		if c.ofStores > 0 {
+			b.sheet.Goal(name+": passes over the stores", ofStores, gate.AtMost(c.ofStores))
+		}
+		if c.ofInspect > 0 {
+			b.sheet.Goal(name+": times the reads of inspect", ofInspect, gate.AtMost(c.ofInspect))
 		}
 		if c.name == "recover" {
-			failed = errors.Join(failed, judgeEstimates(u, dir))
+			if err := b.noteEstimates(name, u, dir); err != nil {
+				return err
+			}
 		}
 	}
 	fmt.Println()
-	return failed
+	return nil
 }
 
 // timeReading returns the seconds in which two threads read the stores from the disk.
@@ -127,9 +135,9 @@ var (
 	units        = map[string]float64{"s": 1, "min": 60, "GiB": 1 << 30}
 )
 
-// judgeEstimates compares the estimates that recover has printed with the truth. It prints none of
+// noteEstimates compares the estimates that recover has printed with the truth. It prints none of
 // less than a minute, or less than 1 GiB.
-func judgeEstimates(u usage, dir string) (failed error) {
+func (b *runner) noteEstimates(name string, u usage, dir string) error {
 	const lostReplicas = 3
 	replica, err := treeBytes(filepath.Join(dir, "1", "db"))
 	if err != nil {
@@ -139,9 +147,10 @@ func judgeEstimates(u usage, dir string) (failed error) {
 		what         string
 		printed      *regexp.Regexp
 		truth, least float64
+		note         func(string, float64, gate.Bound)
 	}{
-		{"seconds", timeEstimate, u.wall, 60},
-		{"bytes to copy", copyEstimate, lostReplicas * float64(replica), 1 << 30},
+		{"seconds", timeEstimate, u.wall, 60, b.sheet.TimeGoal},
+		{"bytes to copy", copyEstimate, lostReplicas * float64(replica), 1 << 30, b.sheet.Goal},
 	} {
 		estimate := min(e.least, e.truth) // the best that silence can mean
 		if m := e.printed.FindStringSubmatch(u.out + u.errOut); m != nil {
@@ -149,9 +158,8 @@ func judgeEstimates(u usage, dir string) (failed error) {
 			estimate = n * units[m[2]]
 		}
 		fmt.Printf("  %s: estimated %.0f, really %.0f\n", e.what, estimate, e.truth)
-		if max(estimate/e.truth, e.truth/estimate) > mostEstimateError {
-			failed = errors.Join(failed, fmt.Errorf("the estimate of %s is far off", e.what))
-		}
+		e.note(name+": error of the estimated "+e.what, max(estimate/e.truth, e.truth/estimate),
+			gate.AtMost(mostEstimateError))
 	}
-	return failed
+	return nil
 }

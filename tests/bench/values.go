@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"encoding/binary"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"iter"
 	"math/rand/v2"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/mvcc"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 // The shape "values" measures what reset pays to keep the deleted rows. Each case has one store
@@ -97,8 +97,8 @@ const valuesHead = "| case | tikv-ctl's way, s | `reset`, s | times as fast | wi
 	"| written, of the deleted values | reads a row | those of `deleted-rows` |\n" +
 	"|---|---|---|---|---|---|---|---|\n"
 
-// values measures all cases, and fails if one misses a goal.
-func (b *runner) values(s shape, _ float64) (missed error) {
+// values measures all cases.
+func (b *runner) values(s shape, _ float64) error {
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
 	store := filepath.Join(work, "1")
@@ -129,21 +129,24 @@ func (b *runner) values(s shape, _ float64) (missed error) {
 			rows, bytes = rows+float64(t.updates), bytes+float64(t.updates*t.bytes)
 		}
 		ctl, quick, ours := used[0], used[1], used[2]
-		speedup, written := ctl.wall/ours.wall, float64(ours.written)/bytes
-		reads, laterReads := float64(ours.reads)/rows, float64(saving.reads)/rows
+		speedup, written := ctl.wall/ours.wall, float64(ours.Written)/bytes
+		reads, laterReads := float64(ours.Reads)/rows, float64(saving.Reads)/rows
 		b.table(s.name, valuesHead).add(
 			"| %s | %.2f (%.2f) | %.2f (%.2f) | %.1f | %.1f | %.3f | %.2f | %.2f |", c.title,
 			ctl.wall, ctl.cpu, ours.wall, ours.cpu, speedup, ctl.wall/quick.wall, written, reads,
 			laterReads)
-		check := func(holds bool, goal string) {
-			if !holds {
-				missed = errors.Join(missed, fmt.Errorf("%s: missed the goal for %s", c.name, goal))
-			}
+		b.sheet.Usage(c.name+", reset", ours.Usage)
+		b.sheet.Usage(c.name+", reset --quick", quick.Usage)
+		b.sheet.Usage(c.name+", deleted-rows", saving.Usage)
+		b.sheet.Value(c.name+", reset: calls that read", gate.Calls, ours.Reads)
+		b.sheet.Value(c.name+", deleted-rows: calls that read", gate.Calls, saving.Reads)
+		if c.tables[0].updates == c.tables[0].rows {
+			b.sheet.TimeGoal(c.name+": times as fast as tikv-ctl's way", speedup,
+				gate.AtLeast(leastSpeedup))
+			b.sheet.Goal(c.name+": written, of the deleted values", written,
+				gate.Below(mostWritten))
 		}
-		isScattered := c.tables[0].updates < c.tables[0].rows
-		check(isScattered || speedup >= leastSpeedup, "the speed")
-		check(isScattered || written < mostWritten, "the written bytes")
-		check(max(reads, laterReads) <= mostReads, "the reads")
+		b.sheet.Goal(c.name+": reads a row", max(reads, laterReads), gate.AtMost(mostReads))
 	}
-	return missed
+	return nil
 }

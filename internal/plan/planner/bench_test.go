@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
 var (
@@ -63,31 +64,44 @@ func TestFleet(t *testing.T) {
 			c.reports(func(store uint64, lines []any) {
 				files = append(files, writeLines(t, dir, fmt.Sprint(store, ".report"), lines))
 			})
+			sheet := gate.NewSheet(fmt.Sprintf("plan %d regions, %s", c.regions, c.name))
 			for round := 1; ; round++ {
-				questions := c.measure(t, fmt.Sprint(c.name, ", round ", round), dir, files)
+				questions := c.measure(t, sheet, fmt.Sprint("round ", round), dir, files)
 				if len(questions) == 0 {
+					sheet.Value("rounds", gate.Count, int64(round))
 					break
 				}
 				files = append(files, writeLines(t, dir, fmt.Sprint(round, ".answers"),
 					c.answerLines(questions)))
+			}
+			if err := sheet.Close(); err != nil {
+				t.Error(err)
 			}
 		})
 	}
 }
 
 // measure runs plan, and returns the questions without which the plan is not final.
-func (f fleet) measure(t *testing.T, name, dir string, files []string) []report.Request {
+func (f fleet) measure(t *testing.T, sheet *gate.Sheet, name, dir string,
+	files []string) []report.Request {
 	out := filepath.Join(dir, "plan.json")
 	cmd := exec.Command(*fleetProgram, append([]string{"plan", "--failed-stores", "998,999,1000",
 		"--force=empty-region", "-o", out}, files...)...)
 	if f.consistent {
 		cmd.Args = append(cmd.Args, "--to-ts", "consistent")
 	}
+	meter, err := gate.StartMeter()
+	if err != nil {
+		t.Fatal(err)
+	}
 	if said, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, said[max(0, len(said)-2000):])
 	}
 	cpu := cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-	memory := cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
+	used, err := meter.Read(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
 	b, err := os.ReadFile(out)
 	var p struct {
 		Questions []report.Request
@@ -97,18 +111,15 @@ func (f fleet) measure(t *testing.T, name, dir string, files []string) []report.
 		t.Fatalf("%s repairs no region (%v)", out, err)
 	}
 	fmt.Printf("%-20s %4.1f s of processor time, %4d MiB of memory; plan of %d MB\n", name,
-		cpu.Seconds(), memory>>20, len(b)/1e6)
-	if memory > goalMemory {
-		t.Errorf("%s: the goal is %d MiB", name, goalMemory>>20)
-	}
+		cpu.Seconds(), used.Memory>>20, len(b)/1e6)
+	sheet.Usage(name, used)
+	sheet.MemoryGoal(name, used.Memory, goalMemory)
 	if !f.busy {
 		decoding := measureDecoding(t, files)
 		ratio := cpu.Seconds() / decoding.Seconds()
 		fmt.Printf("%-20s %4.1f s; plan takes %.2f times as long\n", "only decoding",
 			decoding.Seconds(), ratio)
-		if ratio > goalRatio {
-			t.Errorf("%s: the goal is a ratio of %.2f", name, goalRatio)
-		}
+		sheet.TimeGoal(name+": times the processor time of decoding", ratio, gate.AtMost(goalRatio))
 	}
 	return p.Questions
 }
