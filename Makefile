@@ -16,7 +16,7 @@ FUZZ_TOTAL ?= 0
 FUZZ_MINIMIZE ?= 10x
 # Whose coverage guides the fuzzer: that of all packages, or only of our own.
 FUZZ_GUIDE ?= all
-# Random clusters for the planner's simulator in "make fuzz"; 0 is none.
+# Random clusters for the planner's simulator in "make clusters".
 SIM_SEEDS ?= 100000
 
 BENCH ?= .
@@ -167,16 +167,26 @@ race: ## short tests under the race detector, of packages that start goroutines;
 	CGO_ENABLED=1 $(TEST) -race -run StoresWorkSideBySide ./tests/quorum
 
 .PHONY: fuzz
-fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once; then the planner on SIM_SEEDS (100000) random clusters
+fuzz: ## every fuzz target for FUZZTIME (20s), FUZZ_JOBS at once
 	FUZZTIME='$(FUZZTIME)' FUZZ_JOBS='$(FUZZ_JOBS)' FUZZ_TOTAL='$(FUZZ_TOTAL)' FUZZ_MINIMIZE='$(FUZZ_MINIMIZE)' FUZZ_GUIDE='$(FUZZ_GUIDE)' .ci/fuzz
-	[[ '$(SIM_SEEDS)' = 0 ]] || TIKV_REPAIR_SIM_SEEDS='$(SIM_SEEDS)' go test -vet=off -count=1 -timeout 0 -v -run 'TestSimulator$$' ./internal/plan/planner
+
+.PHONY: clusters
+clusters: ## let the planner repair SIM_SEEDS (100000) random clusters; TIKV_REPAIR_SEED=2 gives others
+	$(TEST) -count=1 -timeout 0 -v -run '^TestSimulator$$' ./internal/plan/planner -sim-seeds '$(SIM_SEEDS)'
 
 # FIRST-LAST, or one seed with its whole story. SEED/1,3 leaves out its faults 1 and 3.
-# With "paste:" in front, the operator only pastes what check prints.
+# With "paste:" in front, the operator only pastes what check prints. Spaces separate several ranges.
 OUTAGES ?= 1-1000
 .PHONY: outages
 outages: ## let the simulator of tests/faults play outages with several faults (OUTAGES=1-1000)
 	TIKV_REPAIR_OUTAGES='$(OUTAGES)' $(TEST) -count=1 -timeout 0 -v -run '^TestOutages$$' ./cmd/tikv-repair
+
+# With TIKV_REPAIR_SEARCH=1, tests/findings lets each finding pass that harms no row.
+.PHONY: search
+search: ## play new outages and clusters, and list the findings by kind; fails only for a lost or wrong row (TIKV_REPAIR_SEED=N)
+	@export TIKV_REPAIR_SEARCH=1 TIKV_REPAIR_SEED=$${TIKV_REPAIR_SEED:-$$(date +%s)}; \
+	echo "to repeat this search: TIKV_REPAIR_SEED=$$TIKV_REPAIR_SEED make search"; \
+	$(MAKE) --keep-going -j1 clusters outages OUTAGES="$$(.ci/outages $$TIKV_REPAIR_SEED)"
 
 .PHONY: crash
 crash: ## cut the power at every write: the crash tests on whole directories
@@ -202,6 +212,7 @@ golden: ## rewrite committed golden files from what the code does now; then read
 		if [[ -n "$$dirty" ]]; then echo "not committed, refusing to overwrite:"; echo "$$dirty"; exit 1; fi; done; \
 	echo go test -count=1 $$pkgs -rewrite; go test -count=1 $$pkgs -rewrite
 
+# These targets fail if bytes, counts or memory exceed their records in tests/bench. BENCH_RECORD=1 records them again.
 .PHONY: bench
 bench: ## rewind against tikv-ctl's and BR's way, and dump against mariadb-dump, on generated stores (librocksdb-dev, GCC 16; BENCH_SCALE=0.2, 1 is 6 million records); without BENCH_SHAPES then bench-plan and bench-open
 	$(MAKE) --keep-going -j1 bench-shapes $(if $(BENCH_SHAPES),,bench-plan bench-open)
@@ -213,7 +224,7 @@ bench-shapes: build
 	.cache/bench/bin/bench
 
 .PHONY: bench-open
-bench-open: ## open a store of 100,000 SSTs, in at most three times the processor time of reading their ends
+bench-open: ## open a store of 100,000 SSTs, and compare that with merely reading their ends
 	$(TEST) -count=1 -v -run '^TestManyTables$$' ./cmd/tikv-repair -timed
 
 .PHONY: bench-plan

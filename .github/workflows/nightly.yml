@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        stage: [fuzz, fleet, hosts, browser, tour, dist, race, outages, long, suites]
+        stage: [clusters, fleet, hosts, browser, tour, dist, race, outages, long, suites]
     runs-on: ubuntu-latest
     container:
       image: golang:1.27-bookworm
