@@ -100,8 +100,10 @@ type Layout struct {
 
 	// Migrating is the text of MIGRATING-RAFT. TiKV was moving the raft log between raft-engine and
 	// raft RocksDB, or had just finished. RaftDir is the complete side. The next start of TiKV
-	// continues the move, so a command that writes must refuse.
+	// continues the move, so each command that writes must refuse, except clean.
 	Migrating string
+	// Move describes that move. It is nil without the marker, or without raft data.
+	Move *RaftMove
 
 	// Foreign are directories outside Dir that the layout uses, but that may belong to another
 	// store. For example, last_tikv.toml of a copy still names the raft directory of the original.
@@ -149,7 +151,7 @@ func Discover(fs fsys.FS, dir string, o Overrides) (*Layout, error) {
 	steps := []func() error{d.applyGivenConfig, d.unlockEncryption, d.readMarkers, d.findTitanDir,
 		d.findRaftStore,
 		d.loadKVOptions, d.findWALDirs, d.checkUnusedGivenDirs, d.detectBlobs, d.findInfoLogs,
-		d.findSharedLinks}
+		d.findSharedLinks, d.describeRaftMove}
 	for _, step := range steps {
 		if err := step(); errors.Is(err, errs.ErrCorrupt) {
 			// A part seems to be missing. If --config names a directory with files that the store

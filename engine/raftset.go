@@ -288,7 +288,7 @@ func (d *discovery) choose(rocks, eng string) (raftSet, error) {
 		d.warnf("%s: TiKV was moving the raft data from %s; that side is complete and is used",
 			marker, from.dir)
 		return from, nil
-	case !d.isInside(path):
+	case d.mayBeUnmounted(path):
 		return raftSet{},
 			unsupportedError(marker, fmt.Sprintf("TiKV was moving the raft data from %s, "+
 				"which has none now: the move is finished, or the directory is not mounted", path),
@@ -367,11 +367,8 @@ func (d *discovery) checkExpected(set raftSet) error {
 	if c == nil || !c.RaftEngine.HasEnable || c.RaftEngine.Enable == (set.kind == RaftEngine) {
 		return nil
 	}
-	other := RaftEngine
-	if set.kind == RaftEngine {
-		other = RaftRocks
-	}
-	if want := d.raftDirCandidates(other)[0]; d.isConfigured(other) && !d.isInside(want) {
+	other := set.kind.other()
+	if want := d.raftDirCandidates(other)[0]; d.isConfigured(other) && d.mayBeUnmounted(want) {
 		return missingPartError(d.layout.Dir,
 			fmt.Sprintf("last_tikv.toml says that the raft log is %s in "+
 				"%s, which has none, but %s has %s", other, want, set.dir, set.kind),
@@ -384,10 +381,7 @@ func (d *discovery) checkExpected(set raftSet) error {
 
 // warnAboutOther warns about a directory of the other engine that holds no raft data.
 func (d *discovery) warnAboutOther(set raftSet) error {
-	other := RaftEngine
-	if set.kind == RaftEngine {
-		other = RaftRocks
-	}
+	other := set.kind.other()
 	for _, dir := range d.raftDirCandidates(other) {
 		mayBeForeign := d.moved && !d.isInside(dir)
 		if !isDir(d.fs, dir) || mayBeForeign {

@@ -102,6 +102,8 @@ type Journal struct {
 	// Moved are the files of Saved that publishing removes from their place. Only the link in the
 	// undo files remains.
 	Moved []string `json:"moved,omitempty"`
+	// Ordered is Moves.Ordered.
+	Ordered bool `json:"ordered,omitempty"`
 	// Switches are replaced in this order, after all Created are in place.
 	Switches []Switch `json:"switches,omitempty"`
 	// Proof is a digest of the content of the staged files, from reading them back. The caller

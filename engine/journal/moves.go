@@ -13,9 +13,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
-// This file has the edits that write no new files, and only move files or directories into the undo
-// files, such as TiKV's last_tikv.toml or PD's region-meta. A server that starts meanwhile
-// recreates them. The recreated ones move into the undo files, too, below again/.
+// This file has the edits that move files or directories into the undo files, such as TiKV's
+// last_tikv.toml or PD's region-meta. A server that starts meanwhile recreates these two. The
+// recreated ones move into the undo files, too, below again/.
 
 // Witness is a file that an engine writes anew at each start, with its content before the edit.
 // CURRENT of a RocksDB names another MANIFEST after each open (tikv/rocksdb 8.10.tikv
@@ -35,7 +35,7 @@ type Rename struct {
 	Bytes    int64  `json:"bytes"`
 }
 
-// Moves lists what an edit moves into the undo files if it writes no new files.
+// Moves lists what an edit moves into the undo files.
 type Moves struct {
 	// moved by link and remove: the link in the undo files exists before the original is removed
 	Files   []string
@@ -44,13 +44,21 @@ type Moves struct {
 	// Fence keeps TiKV from starting meanwhile. PD has no such file: only the journal shows that an
 	// edit of its directory was interrupted.
 	Fence bool
+	// Ordered is for Files that depend on each other. They always leave one by one. Undo then also
+	// puts them back one by one, the last one first. So a crash leaves only the states that
+	// publishing can leave, too.
+	Ordered bool
+	// Write stages new files in the directories NewIn. They are in place before any of Files
+	// leaves. It may be nil.
+	Write func(*Tx) error
+	NewIn []string
 }
 
 // recreatedDir is the part of the undo files for files and directories that a server has made again
 // after the edit moved them away.
 const recreatedDir = "again"
 
-// BeginMoves begins an edit that only moves files and directories away. It saves everything before
+// BeginMoves begins an edit that moves files and directories away. It stages everything before
 // it writes the fence. A start of TiKV that the fence stops still overwrites last_tikv.toml, so
 // that file must be safe by then.
 //
@@ -59,11 +67,17 @@ const recreatedDir = "again"
 //	crash after: TiKV refuses to start; a rerun publishes.
 func BeginMoves(fs fsys.FS, dataDir, planID, command string, plan any, m Moves,
 	now time.Time) (*Tx, error) {
-	t, err := begin(fs, dataDir, planID, command, plan, nil, now)
+	t, err := begin(fs, dataDir, planID, command, plan, m.NewIn, now)
 	if err != nil {
 		return nil, err
 	}
-	t.J.Unfenced = !m.Fence
+	t.J.Unfenced, t.J.Ordered = !m.Fence, m.Ordered
+	if m.Write != nil {
+		if err := m.Write(t); err != nil {
+			_ = t.removeStaged() // it may have filled the disk; err is the more important error
+			return nil, err
+		}
+	}
 	for _, p := range m.Witness {
 		if err := t.addWitness(p); err != nil {
 			return nil, err

@@ -137,14 +137,18 @@ func (t *Tx) restoreSavedFiles() error {
 	}
 	ph := progress.Begin(t.fs, "restoring the saved files").Items(len(t.J.Saved), "files")
 	defer ph.End()
-	for _, s := range t.J.Saved {
+	files, restore := slices.All(t.J.Saved), t.restoreSavedFile
+	if t.J.Ordered {
+		files, restore = slices.Backward(t.J.Saved), t.restoreDurably
+	}
+	for _, s := range files {
 		if err := ph.Did(1); err != nil {
 			return err
 		}
 		if later[s.Path] {
 			continue
 		}
-		if err := t.restoreSavedFile(s); err != nil {
+		if err := restore(s); err != nil {
 			return err
 		}
 	}
@@ -173,10 +177,7 @@ func (t *Tx) switchAllBack() error {
 
 // CheckUndo refuses if a server has been started since the edit.
 func (t *Tx) CheckUndo() error {
-	if err := t.Check(); err != nil {
-		return err
-	}
-	return t.checkRenames()
+	return runInOrder(t.Check, t.checkRenames, t.checkOrderedAreGone)
 }
 
 // verifyUndo verifies the store. If our fence is missing, the undo had already ended.

@@ -33,6 +33,12 @@ type moving struct {
 	tree   map[string]string // before
 	// goes tells which paths clean takes away.
 	goes func(path string) bool
+	// comes tells which paths clean writes; nil: none.
+	comes func(path string) bool
+	// holds makes more demands of each state; it may be nil.
+	holds func(label string, mem *vfs.MemFS)
+	// mounts are directories that are file systems of their own.
+	mounts []string
 	// fenced: clean puts up a fence.
 	fenced bool
 	// restart plays a start of the server in the middle; nil: none.
@@ -75,10 +81,16 @@ func (w *moving) undoVerb(start *vfs.MemFS) moveVerb {
 
 func memFaults(mem *vfs.MemFS, f *faults) fsys.FS { return faultFS{memfs.New(mem), f} }
 
+// fs is memFaults with the mounts.
+func (w *moving) fs(mem *vfs.MemFS, f *faults) fsys.FS {
+	f.mounts = w.mounts
+	return memFaults(mem, f)
+}
+
 func (w *moving) writes(v moveVerb) int {
 	w.t.Helper()
 	f := &faults{}
-	if err := v.run(memFaults(v.start.CrashClone(vfs.CrashCloneCfg{}), f)); err != nil {
+	if err := v.run(w.fs(v.start.CrashClone(vfs.CrashCloneCfg{}), f)); err != nil {
 		w.t.Fatalf("%s: %v", v.name, err)
 	}
 	return f.writes
@@ -94,7 +106,7 @@ func (w *moving) everywhere(v moveVerb) {
 		}{{syscall.EIO, false}, {syscall.ENOSPC, true}} {
 			mem, f := v.start.CrashClone(vfs.CrashCloneCfg{}),
 				&faults{write: k, err: m.err, stuck: m.stuck}
-			err := v.run(memFaults(mem, f))
+			err := v.run(w.fs(mem, f))
 			label := fmt.Sprintf("%s, %v at write %d (%s)", v.name, m.err, k, f.failed)
 			w.points++
 			w.examine(label, mem)
@@ -112,7 +124,7 @@ func (w *moving) everywhere(v moveVerb) {
 		}
 		mem := v.start.CrashClone(vfs.CrashCloneCfg{})
 		f := &faults{write: k, cut: true}
-		if err := v.run(memFaults(mem, f)); err == nil && f.off {
+		if err := v.run(w.fs(mem, f)); err == nil && f.off {
 			w.t.Errorf("%s: success without power at write %d", v.name, k)
 		}
 		label := fmt.Sprintf("%s, power off at write %d (%s)", v.name, k, f.failed)
@@ -178,7 +190,8 @@ func (w *moving) whole(label string, mem *vfs.MemFS, also string) {
 	rest, kept := map[string]string{}, map[string]bool{}
 	for p, b := range withoutHarmless(all) {
 		switch {
-		case strings.HasPrefix(p, "tikv-repair/") || w.goes(p):
+		case w.comes != nil && w.comes(p):
+		case inUndoFiles(p) || w.goes(p):
 			kept[path.Base(p)+b] = true
 			if strings.Contains(p, "/again/") {
 				kept[b] = true
@@ -201,6 +214,9 @@ func (w *moving) whole(label string, mem *vfs.MemFS, also string) {
 	if d := differ(rest, want); d != "" {
 		w.t.Errorf("%s: %s", label, d)
 	}
+	if w.holds != nil {
+		w.holds(label, mem)
+	}
 }
 
 func (w *moving) isClean(label string, mem *vfs.MemFS) {
@@ -218,7 +234,7 @@ func (w *moving) isClean(label string, mem *vfs.MemFS) {
 
 // finishes: the same command ends clean, and a second one writes nothing.
 func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
-	if _, err := w.clean(memfs.New(mem), later); err != nil {
+	if _, err := w.clean(w.fs(mem, &faults{}), later); err != nil {
 		if !undoBegan(mem) || !errors.Is(err, errs.ErrPlanMismatch) ||
 			!strings.Contains(errs.Next(err), "undo") {
 			w.t.Errorf("%s: %v", label, err)
@@ -228,7 +244,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 			w.t.Errorf("%s: undo: %v", label, err)
 			return
 		}
-		if _, err := w.clean(memfs.New(mem), later); err != nil {
+		if _, err := w.clean(w.fs(mem, &faults{}), later); err != nil {
 			w.t.Errorf("%s: after the undo: %v", label, err)
 			return
 		}
@@ -237,7 +253,7 @@ func (w *moving) finishes(label string, mem *vfs.MemFS, also string) {
 	w.isClean(label, mem)
 	was, err := tree(mem, dataDir)
 	must(w.t, err)
-	if state, err := w.clean(memfs.New(mem), later.Add(time.Hour)); err != nil ||
+	if state, err := w.clean(w.fs(mem, &faults{}), later.Add(time.Hour)); err != nil ||
 		state != commit.StateUnchanged {
 		w.t.Errorf("%s: the second rerun says %q, %v", label, state, err)
 	}
@@ -296,7 +312,8 @@ func (w *moving) all() {
 	w.tree, err = tree(w.before, dataDir)
 	must(w.t, err)
 	after := w.before.CrashClone(vfs.CrashCloneCfg{})
-	if state, err := w.clean(memfs.New(after), now); err != nil || state != commit.StateDone {
+	if state, err := w.clean(w.fs(after, &faults{}), now); err != nil ||
+		state != commit.StateDone {
 		w.t.Fatal(state, err)
 	}
 	w.isClean("uninterrupted", after)

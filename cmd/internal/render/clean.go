@@ -15,7 +15,8 @@ import (
 )
 
 // Clean returns the preview of the command clean, which removes obstacles to a restart. Its changes
-// are of four kinds:
+// are of five kinds:
+//   - It ends a move of the raft log to another engine.
 //   - It moves last_tikv.toml of a store into the undo files. The preview lists the settings that
 //     are lost with the file.
 //   - It moves region-meta, PD's cache of regions, into the undo files. The preview compares these
@@ -32,7 +33,11 @@ func (r CommandInfo) Clean(res *clean.Result) *term.Doc {
 		s.Title("Clean %s", nameDirs(dirs))
 		s.addSettings(dirs)
 		var changes, checks term.Doc
-		moved := slices.DeleteFunc(slices.Clone(dirs), movesNothing)
+		withMove := keep(dirs, func(d *clean.Dir) bool { return d.RaftMove != nil })
+		addList(&changes, withMove, s.listLimit, addRaftMove, addRestCount)
+		moved := slices.DeleteFunc(slices.Clone(dirs), func(d *clean.Dir) bool {
+			return movesNothing(d) || d.RaftMove != nil && d.Settings == nil
+		})
 		for _, g := range groupBy(moved, movedName) {
 			changes.Item(term.Removed, "%s moved to the undo files: %s", movedName(g[0]),
 				nameDirs(g))
@@ -70,7 +75,24 @@ func (r CommandInfo) Clean(res *clean.Result) *term.Doc {
 // movesNothing tells whether clean only changes the dictionary of an encrypted store, or copies
 // linked files. Neither has an undo.
 func movesNothing(d *clean.Dir) bool {
-	return (d.KeysFrom != "" || d.LinkedFiles > 0) && d.Settings == nil && d.SetAside == nil
+	return (d.KeysFrom != "" || d.LinkedFiles > 0) && d.Settings == nil && d.SetAside == nil &&
+		d.RaftMove == nil
+}
+
+// addRaftMove lists the changes that end the move of a store's raft log.
+func addRaftMove(to *term.Doc, d *clean.Dir) {
+	m := d.RaftMove
+	setAside := "MIGRATING-RAFT"
+	if m.SetAside != "" {
+		setAside += " and the files of the other side, " + m.SetAside + ","
+	}
+	to.Item(term.Removed, "%s: %s moved to the undo files", d.Dir, setAside)
+	if m.CopiedTo == "" {
+		to.Item(term.Unmarked, "%s: the raft log stays in %s", d.Dir, m.Complete)
+		return
+	}
+	to.Item(term.Added, "%s: the raft log copied from %s to %s", d.Dir, m.Complete, m.CopiedTo)
+	to.Item(term.Removed, "%s: the files of %s moved to the undo files", d.Dir, m.Complete)
 }
 
 // movedName names the file or directory that clean moves into the undo files.
@@ -259,6 +281,13 @@ func CleanEnd(res *clean.Result) *term.Doc {
 		return d
 	}
 	d.Result(term.OK, "Done: cleaned %s.", nameDirs(written))
+	for _, dir := range written {
+		if m := dir.RaftMove; m != nil && m.Setting != "" {
+			d.Item(term.Warning, "Start TiKV on %s only with %s. Otherwise it panics again, "+
+				"because it cannot move the raft log out of the mount point %s.", dir.Dir, m.Setting,
+				m.Complete)
+		}
+	}
 	if written = slices.DeleteFunc(written, movesNothing); len(written) > 0 {
 		d.Section("To revert the change, until you start the servers:").
 			Line("`undo %D`", mapSlice(written, dirOf))

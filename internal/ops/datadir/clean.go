@@ -23,8 +23,9 @@ type CleanArgs struct {
 
 // CleanOptions returns the options of clean that follow from the flags of the run.
 func (a *Opener) CleanOptions(dryRun bool) clean.Options {
-	return clean.Options{Overrides: a.ScanOptions().Overrides, Config: a.Keys.Config,
-		DryRun: dryRun, Now: a.Now(), Version: a.Version, Say: a.Say}
+	o := a.ScanOptions()
+	return clean.Options{Overrides: o.Overrides, Memory: o.Memory, TempDir: o.TempDir,
+		Config: a.Keys.Config, DryRun: dryRun, Now: a.Now(), Version: a.Version, Say: a.Say}
 }
 
 var (

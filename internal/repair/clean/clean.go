@@ -4,7 +4,8 @@
 //   - region-meta of a PD is its LevelDB of regions. If that has newer epochs than the stores, PD
 //     rejects their heartbeats as stale.
 //
-// It also gives a directory its own copies of the files that a linked copy shares.
+// It also ends an unfinished move of a store's raft log to another engine, and gives a directory
+// its own copies of the files that a linked copy shares.
 package clean
 
 import (
@@ -33,6 +34,9 @@ type Options struct {
 	Overrides engine.Overrides
 	// Config is the configuration file with which TiKV will be started; "" if it was not given.
 	Config string
+	// Memory and TempDir are those of scan.Options, for a store whose raft log is read.
+	Memory  int64
+	TempDir string
 	// OnlyDamaged keeps a region-meta that is sound.
 	OnlyDamaged bool
 	// Elsewhere are the other directories of the command, which this run does not open.
@@ -64,6 +68,8 @@ type Dir struct {
 	// Compared: the configuration file was given. Then Settings leaves out the settings that are in
 	// the configuration file, too.
 	Compared bool `json:"compared_with_config,omitempty"`
+	// RaftMove is nil unless clean ends a move of the store's raft log.
+	RaftMove *RaftMove `json:"raft_move,omitempty"`
 	// SetAside are the LevelDBs of PD that clean moves; nil for a store.
 	SetAside []string `json:"set_aside,omitempty"`
 	// RegionMeta describes PD's region-meta; nil for a store, or if there is none.
@@ -90,6 +96,7 @@ type cleanRecord struct {
 	commit.Record
 	Settings   []restart.Setting `json:"settings,omitempty"`
 	RegionMeta *RegionMeta       `json:"region_meta,omitempty"`
+	RaftMove   *RaftMove         `json:"raft_move,omitempty"`
 }
 
 // target is one directory of a clean.
@@ -106,6 +113,8 @@ type target struct {
 	// record is the plan.json of the undo files. begin makes it, or resume reads it. It has no
 	// RepairID if there is nothing to move.
 	record cleanRecord
+	// raft is set by planRaftMove.
+	raft raftChange
 	// result is the preview, which apply turns into the result.
 	result *Dir
 }
@@ -121,6 +130,9 @@ func Run(fs fsys.FS, dirs []string, o Options) (*Result, error) {
 	var all []*target
 	defer func() {
 		for _, c := range all {
+			if c.raft.store != nil {
+				c.raft.store.Close()
+			}
 			c.locks.Close()
 		}
 	}()
@@ -227,6 +239,7 @@ func (c *target) resume() error {
 	}
 	c.tx, c.result.State = tx, string(tx.J.State)
 	c.result.Settings, c.result.RegionMeta = c.record.Settings, c.record.RegionMeta
+	c.result.RaftMove = c.record.RaftMove
 	for _, r := range tx.J.Renames {
 		c.result.SetAside = append(c.result.SetAside, r.Path)
 	}
@@ -256,8 +269,9 @@ func (c *target) findInterrupted() (*journal.Tx, error) {
 // writes nothing. Until apply has run, such a directory has StateDryRun, also in a real run.
 func (c *target) begin(id, fingerprint string) {
 	c.record = cleanRecord{Settings: c.result.Settings, RegionMeta: c.result.RegionMeta,
+		RaftMove: c.result.RaftMove,
 		Record: commit.Record{Format: commit.Format, Command: Command, Tool: c.o.Version,
-			RepairID: id, Fingerprint: fingerprint, Written: c.o.Now}}
+			RepairID: id, Fingerprint: fingerprint, Listing: c.raft.listing, Written: c.o.Now}}
 	c.result.State = commit.StateDryRun
 }
 
@@ -306,9 +320,14 @@ func (c *target) moves() journal.Moves {
 		}
 		return m
 	}
-	m := journal.Moves{Files: []string{c.lastConfigPath()},
-		Witness: []string{c.fs.PathJoin(c.store.KVDir, "CURRENT")}, Fence: true}
-	if c.store.Raft == engine.RaftRocks {
+	m := journal.Moves{Witness: []string{c.fs.PathJoin(c.store.KVDir, "CURRENT")}, Fence: true}
+	if c.result.Settings != nil {
+		m.Files = []string{c.lastConfigPath()}
+	}
+	if c.result.RaftMove != nil {
+		c.addRaftMove(&m)
+	}
+	if c.store.Raft == engine.RaftRocks && c.raft.copy == nil {
 		m.Witness = append(m.Witness, c.fs.PathJoin(c.store.RaftDir, "CURRENT"))
 	}
 	return m

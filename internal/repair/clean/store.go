@@ -25,9 +25,9 @@ import (
 // lastConfigPath is the file of a store that clean moves into the undo files.
 func (c *target) lastConfigPath() string { return c.fs.PathJoin(c.dir, engine.LastConfig) }
 
-// planStore plans to move last_tikv.toml away, and lists the settings that are lost with it.
-// targets are the directories of this run. It writes nothing: it fills c.result, where StateDryRun
-// means that the directory needs a change.
+// planStore plans to end a move of the raft log, and to move last_tikv.toml away. It lists the
+// settings that are lost with that file. targets are the directories of this run. It writes
+// nothing: it fills c.result, where StateDryRun means that the directory needs a change.
 func (c *target) planStore(targets []*target) error {
 	// Load an interrupted clean into c.tx, if there is one.
 	if err := c.resume(); err != nil {
@@ -35,6 +35,18 @@ func (c *target) planStore(targets []*target) error {
 	}
 	if c.tx != nil { // an interrupted clean has its plan already
 		return nil
+	}
+	if c.store.Move != nil {
+		if err := c.planRaftMove(); err != nil {
+			return err
+		}
+	}
+	if stays, err := c.isOnlyForRaftMove(); err != nil || stays {
+		if c.result.RaftMove == nil {
+			c.result.Notes = append(c.result.Notes, "the move of the raft log has ended. To set "+
+				engine.LastConfig+" aside before TiKV has run, pass --config")
+		}
+		return err
 	}
 	// If the command also names a PD (a target without a store), the stores are there for the
 	// comparison with its regions. Then clean only a store that has moved to another directory.

@@ -2,6 +2,7 @@ package collect
 
 import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -17,8 +18,8 @@ func StoreProblems(s *scan.Store) []problem.Problem {
 	}
 	if s.Layout.Migrating != "" {
 		ps = append(ps, &problem.Unsupported{Store: s.Ident.StoreID, Feature: "MIGRATING-RAFT",
-			Reason: "TiKV has not finished the move to another raft store; start TiKV once and " +
-				"stop it again before you repair the store"})
+			Reason:  "TiKV has not finished the move of the raft log to another engine",
+			Instead: problem.NextStep(hint.Say("end the move first: `clean %D`", s.Layout.Dir))})
 	}
 	// For example, last_tikv.toml in a copy of a store still names the raft directory of the
 	// original. A repair of the copy must not write there.

@@ -41,6 +41,7 @@ type Record struct {
 	// Listing is a hash of the names and sizes of the store's logs and MANIFESTs. It is set if the
 	// repair uses files from outside the store, or SSTs that the MANIFEST does not list.
 	// Fingerprint then depends on files that may be gone later, so undo compares Listing instead.
+	// It is also set if clean ends a move of the raft log.
 	Listing string `json:"listing,omitempty"`
 	// Broken are regions that TiKV would not have started before the repair, either. The repair
 	// removes the fence although they do not start.

@@ -287,7 +287,7 @@ func (l *directory) restoreFiles() error {
 		return errs.IO("remove", l.spillDir(), err)
 	}
 	return l.tx.Restore(func() error {
-		if err := verifyUndone(l.fs, l.layout, l.tx, l.o); err != nil {
+		if err := l.verifyUndone(); err != nil {
 			return err
 		}
 		if l.request.LeavePD { // the caller undoes PD's directories itself

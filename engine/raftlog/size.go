@@ -1,0 +1,31 @@
+package raftlog
+
+import "github.com/tikv-repair/tikv-repair/raftstate"
+
+// Size measures some entries of a log. Bytes is their size without compression.
+type Size struct{ Entries, Bytes uint64 }
+
+// SizeOf measures the entries of a region that exist in [from, to). It reads no file of
+// raft-engine, whose index has the lengths. Of a raft RocksDB it reads these entries.
+func SizeOf(s Store, region, from, to uint64) (size Size, _ error) {
+	e, ok := s.(*Engine)
+	if !ok {
+		err := s.Entries(region, from, to, func(entry raftstate.Entry) error {
+			size.Entries++
+			size.Bytes += uint64(len(entry.Raw))
+			return nil
+		})
+		return size, err
+	}
+	g := e.groups[region]
+	if g == nil {
+		return size, nil
+	}
+	for index := max(from, g.first); index < to && index-g.first < uint64(len(g.entries)); index++ {
+		if p := g.entries[index-g.first]; p.span != badSpan {
+			size.Entries++
+			size.Bytes += uint64(p.len)
+		}
+	}
+	return size, nil
+}
