@@ -1,6 +1,8 @@
 package readcmd
 
 import (
+	"fmt"
+
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/problem"
@@ -60,6 +62,7 @@ func (a *App) printSpace(dirs []string) error {
 				humanize.Bytes(uint64(undoFiles.Bytes)),
 				neededBy, undoFiles.Advice)
 		}
+		addRaftLog(&d, r.RaftLog)
 		addEstimates(&d, r, pdReport != nil, isKnown)
 		// A stalled GC is worth a word only if a store has versions that GC could delete.
 		if c := r.Compaction; c != nil && c.Versioned && stalled != nil {
@@ -78,6 +81,21 @@ func (a *App) printSpace(dirs []string) error {
 	d.Result(term.Unmarked, "Result: %s can be deleted without harm.",
 		humanize.Bytes(uint64(total)))
 	return a.OutputDoc(diskusage.Reports(reports), &d)
+}
+
+// addRaftLog names the regions that fill the raft log. log may be nil.
+func addRaftLog(d *term.Doc, log *diskusage.RaftLog) {
+	if log == nil || log.Regions == 0 {
+		return
+	}
+	d.Line("The raft log has %s of entries before compression, in %s. The largest logs:",
+		humanize.Bytes(log.Bytes), humanize.Count(log.Regions, "region", "regions"))
+	t := d.Indent().Table()
+	for _, r := range log.Largest {
+		t.Add(humanize.Bytes(r.Bytes), fmt.Sprintf("region %d", r.Region),
+			humanize.Plural(r.Entries, "entry", "entries"),
+			humanize.Bytes(r.Unapplied)+" unapplied")
+	}
 }
 
 // addEstimates says how much of a store's data TiKV frees by itself. hasPD tells that PD was
@@ -149,6 +167,11 @@ func SpaceDoc(r *diskusage.Report) *term.Doc {
 	if len(r.Kept) > 0 {
 		d.Line("Some files are kept, because of these problems:")
 		d.Problems(r.Kept)
+	}
+	if kept := r.BeforeGap; kept != nil {
+		d.Line("Keep the %s of raft-engine (%s) before the gap in the file numbers, because a "+
+			"file may be lost: %s. Run `check %D`", humanize.Count(kept.Files, "file", "files"),
+			humanize.Bytes(uint64(kept.Bytes)), kept.Why, r.Dir)
 	}
 	if r.Skipped != "" {
 		d.Line("Only files without data are listed: %s", r.Skipped)

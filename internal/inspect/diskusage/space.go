@@ -30,6 +30,10 @@ const (
 	// Placeholder is the space that TiKV reserves for this case. It deletes the file at each start.
 	Placeholder Kind = "placeholder"
 	InfoLogs    Kind = "info-logs"
+	// Reserved files of raft-engine wait for reuse, and have no content.
+	Reserved Kind = "reserved-raft-logs"
+	// Purged files of raft-engine lie before a gap in the file numbers.
+	Purged Kind = "purged-raft-logs"
 	// Temporary files are deleted by TiKV or RocksDB at the next start.
 	Temporary Kind = "temporary"
 	// Tables are SSTs that are not in the MANIFEST, such as those of an interrupted compaction.
@@ -89,6 +93,10 @@ type Report struct {
 	Skipped string `json:"skipped,omitempty"`
 	// Kept are SSTs that the database does not use, but that have the only copy of rows.
 	Kept []problem.Record `json:"kept,omitempty"`
+	// BeforeGap is set if files of raft-engine look purged, but may be needed.
+	BeforeGap *BeforeGap `json:"raft_files_kept,omitempty"`
+	// RaftLog is nil without Options.Estimate, or if the raft log was not read.
+	RaftLog *RaftLog `json:"raft_log,omitempty"`
 	// Compaction is nil without Options.Estimate, or if the database was not read.
 	Compaction *Compaction `json:"compaction,omitempty"`
 	// GC says why garbage collection keeps old versions. The caller sets it, if PD tells.
@@ -98,7 +106,8 @@ type Report struct {
 // Options of Find.
 type Options struct {
 	Open scan.Options
-	// Estimate sets Report.Compaction. SafePoint is the GC safe point for it; 0: unknown.
+	// Estimate sets Report.RaftLog and Report.Compaction. SafePoint is the GC safe point for the
+	// latter; 0: unknown.
 	Estimate  bool
 	SafePoint mvcc.TS
 	// IsRunning: TiKV has the lock of the store. Open.Running must be set.
@@ -136,6 +145,11 @@ func Find(fs fsys.FS, l *engine.Layout, o Options) (*Report, error) {
 	unfinished, err := f.addUndoFiles()
 	if err != nil {
 		return nil, err
+	}
+	if !o.IsRunning { // a running raft-engine relies on its reserved files
+		if err := f.addReserved(); err != nil {
+			return nil, err
+		}
 	}
 	switch {
 	case o.IsRunning:
@@ -286,8 +300,7 @@ func (f *finder) addUndoFiles() (unfinished string, err error) {
 // addDataFiles opens the store, and adds the files that may contain data, but that the store does
 // not need. If the store is damaged, it adds none and sets Report.Skipped.
 func (f *finder) addDataFiles(o Options) error {
-	o.Open.NoRaft = true
-	s, err := scan.OpenLocked(f.fs, f.l, o.Open)
+	s, err := f.openStore(o)
 	if errs.IsInterrupted(err) {
 		return err
 	}
@@ -299,6 +312,11 @@ func (f *finder) addDataFiles(o Options) error {
 	if p := s.NewerRelease(); p != nil {
 		f.r.Skipped = "the store may need files that this tool does not know: " + problem.What(p)
 		return nil
+	}
+	if o.Estimate {
+		if f.r.RaftLog, err = measureRaftLog(s); err != nil {
+			return err
+		}
 	}
 	if reason := damageReason(s); reason != "" {
 		f.r.Skipped = "the store is damaged, and the other files may help to repair it: " + reason
@@ -319,6 +337,7 @@ func (f *finder) addDataFiles(o Options) error {
 	}
 	// Each step runs, even if an earlier one fails.
 	err = errors.Join(
+		f.addPurged(s),
 		f.addUnusedSSTs(f.l.KVDir, s.DB.State),
 		f.addUnusedRaftSSTs(),
 		f.addTemporaryFiles(),
@@ -447,6 +466,8 @@ func (g *Group) What() string {
 	return map[Kind]string{
 		Placeholder: "TiKV's reserve for a full disk",
 		InfoLogs:    "old info logs of RocksDB",
+		Reserved:    "files that raft-engine keeps for reuse",
+		Purged:      "files that raft-engine has purged",
 		Temporary:   "temporary files of TiKV",
 		Tables:      "tables that the database does not use",
 		Snapshots:   "snapshots that no region waits for",
