@@ -222,7 +222,7 @@ var allKinds = []Problem{
 	new(MissingValue), new(MostRowsLost), new(MultiStore), new(NeedsSnapshot), new(NotCommitted),
 	new(NothingLeft), new(OrphanRow), new(OtherReplicas), new(OutsideData), new(PDBehindStore),
 	new(OutdatedRows),
-	new(DiskFull), new(PDHistories),
+	new(DiskFull), new(PDHistories), new(RaftBacklog), new(RaftMove),
 	new(PDDamage), new(PDIDs), new(PDNew), new(PDSchema), new(PDStart),
 	new(PendingPod), new(NoSQL), new(NoData), new(OldDataUnread), new(OtherDirectory),
 	new(PDEmptied), new(PDMoved), new(PDRemoved), new(PDUnjoined), new(PDUnlisted),

@@ -72,6 +72,13 @@ func PlanRegion(s *scan.Store, r scan.Region, t mvcc.TS) (RegionPlan, []problem.
 	return rp, problems, nil
 }
 
+// FindStop returns the first of the entries (applied, limit] of a region that cannot be applied
+// offline; nil if all can. It changes nothing.
+func FindStop(s *scan.Store, r scan.Region, applied, limit uint64) (*Stop, error) {
+	effect, _, err := applyEntries(s, r, ownLog(s, r.ID), applied, limit, nil)
+	return effect.Stopped, err
+}
+
 // Inert tells whether the unapplied entries have no effect: if TiKV applies them, it changes no
 // data and no peers, and compares no data.
 func (rp *RegionPlan) Inert() bool {

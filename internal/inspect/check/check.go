@@ -233,7 +233,7 @@ func (c *checker) chooseSteps() []checkStep {
 	}
 	steps := []checkStep{c.checkMarkFiles, c.checkFiles, c.checkBlobFiles, c.checkIdentity,
 		c.checkRegions, c.refuseTiFlash, c.checkRaft, c.checkFilesToIngest, c.checkRecords,
-		c.checkUnlistedSSTs, c.noteLaterEpochs}
+		c.checkUnlistedSSTs, c.noteLaterEpochs, c.checkRaftMove, c.checkBacklog}
 	if c.options.For != nil || c.options.Installed != (Installed{}) {
 		steps = append(steps, c.checkRelease)
 	}

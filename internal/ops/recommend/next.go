@@ -14,11 +14,13 @@ import (
 
 // next returns what to do about all directories. If that is to recover them, the action has only
 // its Kind: nextRecovery has the rest, which may need a survey first.
-func (c *recommender) next() NextAction { return c.unshareFirst(c.chooseNext()) }
+func (c *recommender) next() NextAction {
+	return c.offerApplyTail(c.unshareFirst(c.chooseNext()))
+}
 
 // chooseNext returns the step of the first rule that has an answer: an unfinished repair, an
-// unknown format, a lost repair, unseen parts of the cluster, no data, PD, running stores, recover,
-// a start without a repair, and finally the advice of the errors themselves.
+// unknown format, a lost repair, unseen parts of the cluster, no data, a move of a raft log, PD,
+// running stores, recover, a start without a repair, and finally the advice of the errors.
 func (c *recommender) chooseNext() NextAction {
 	errors, coversAll := c.errors(), func(problem.Problem) bool { return true }
 	switch {
@@ -42,7 +44,7 @@ func (c *recommender) chooseNext() NextAction {
 	if next := c.Nodes.Live.adviseOutside(); next != nil && !c.checksOnlySomeNodes() {
 		return c.thenEndHold(NextAction{Kind: ByHand, Reason: next, covers: isCuredByRecover})
 	}
-	for _, rule := range []func() NextAction{c.nextWithoutData, c.nextForPending,
+	for _, rule := range []func() NextAction{c.nextWithoutData, c.nextForPending, c.nextForRaftMove,
 		c.nextForAdmission, c.nextForPD, c.nextWhileRunning} {
 		if next := rule(); next.Exists() {
 			return next

@@ -9,6 +9,7 @@
 //	recovery.go   the flags of recover; unusable.go: bad stores; store.go: a single store
 //	setup.go      what keeps sound stores from starting; admission.go: what PD refuses
 //	foreign.go    the stores of another cluster
+//	crashloop.go  an unfinished move of a raft log, and a large backlog
 //	service.go    Pending pods, and a missing TiDB
 //	moved.go      the step for a cluster that has moved, or is a copy
 //	unlocated.go  both ways, if check cannot tell that

@@ -23,7 +23,7 @@ var refusesNoRepair = strings.Fields(`
 	region-transition relaxed-replicas removed-store repeated-sequence report-mismatch
 	rows-not-saved sql-unavailable store-absent store-labels store-twice stores-behind-pd
 	stores-unfit stray-keys tail-stops tiflash-store tombstone-store unknown-format unusable-peer
-	old-data-unread
+	old-data-unread raft-backlog raft-move
 	disk-full pd-histories no-data other-directory unsupported-feature unsupported-format`)
 
 func TestEachProblemDeclaresItsFollowUp(t *testing.T) {
