@@ -37,6 +37,12 @@ func TestOutagesWithBadLinks(t *testing.T) {
 	simulate(t, fmt.Sprint("links:1-", fixtures.Sample(12, 100)))
 }
 
+// TestOutagesDuringAMove plays the same outages on stores that were moving their raft logs.
+func TestOutagesDuringAMove(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("moving:1-", fixtures.Sample(12, 100)))
+}
+
 // TestFlakyOutages plays the same outages on a disk whose reads can fail.
 func TestFlakyOutages(t *testing.T) {
 	fixtures.Long(t)

@@ -9,6 +9,7 @@
 //	schema.go    TiDB's schema; age.go and lull.go add the states of old and of quiet clusters
 //	outage.go    up to four faults on any stores; strike.go applies them
 //	shared.go    faults that most replicas have in the same way
+//	raftmove.go  an unfinished move of raft logs to the other engine
 //	operator.go  a person who types a repair, and then does what the program prints
 //	returns.go   a lost host comes back after the repair
 //	reading.go   a person who only reads rows; ledger.go has tables for the formats of SQL

@@ -155,6 +155,7 @@ const (
 	ofCounter
 	ofOldRows
 	ofIDs
+	ofMoves
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

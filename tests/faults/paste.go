@@ -39,7 +39,7 @@ func (p *person) paste() bool {
 		p.letHostComeBack(r)
 	}
 	for len(p.given) > 0 {
-		checked := p.check()
+		checked := p.endMoves(p.check())
 		if p.excusesMissingID(checked) {
 			return false
 		}
@@ -297,6 +297,10 @@ func (p *person) runPasted(pasted []string, checked screen) bool {
 		if s.status != 1 {
 			p.find(badStatus, "the command of check ends with %d: %.300s", s.status, message)
 			return false
+		}
+		if p.endMoveOfRefusal(message) {
+			before = clone(p.t, p.mem)
+			continue
 		}
 		if attempt == 0 && !checked.says("the command will refuse") &&
 			!checked.says("recover asks for") {

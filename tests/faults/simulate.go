@@ -136,6 +136,8 @@ const (
 	weighing Variant = "weighing:"
 	// shortLog is serving with many sales, and with the proof of only the last missed transactions.
 	shortLog Variant = "shortlog:"
+	// moving is pasting after an unfinished move of raft logs: see raftmove.go.
+	moving Variant = "moving:"
 	// flaky: each repair is first planned on a disk whose reads can fail.
 	flaky Variant = "flaky:"
 	// reading: the operator repairs nothing, and reads the rows. See reading.go.
@@ -268,7 +270,7 @@ func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Hot = strings.CutPrefix(text, hotPrefix)
 	text, s.IDs = strings.CutPrefix(text, idsPrefix)
 	for _, v := range []Variant{pasting, badLinks, serving, weighing, shortLog, flaky, reading,
-		tired, shared, quick} {
+		tired, shared, quick, moving} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
 			text, s.Variant = rest, v
 			break

@@ -59,6 +59,9 @@ func newSite(t testing.TB, o *outage) *site {
 	s.readable = clone(t, s.mem)
 	s.strike(file)
 	s.strike(volume)
+	if o.variant == moving {
+		s.beginMoves(stream(o.seed, ofMoves))
+	}
 	s.struck = clone(t, s.mem)
 	return s
 }
