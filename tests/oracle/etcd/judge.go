@@ -186,6 +186,13 @@ func Hold(tb testing.TB, m Made) (stop func()) {
 	return stop
 }
 
+// Player returns the command that plays the script of its standard input on the member in dir
+// itself, see judge/play.go.
+func Player(tb testing.TB, dir, progress string) *exec.Cmd {
+	tb.Helper()
+	return command(tb, "play", dir, progress)
+}
+
 // Make makes the directories of a scenario (see judge/make.go) below out.
 func Make(tb testing.TB, scenario string, seed int64, out string) []Made {
 	tb.Helper()

@@ -3,7 +3,7 @@
 //
 // A judge that is not built skips the test and says so; with TIKV_REPAIR_ORACLE=1 in the
 // environment it fails the test instead. With -short no judge is asked. Opening an engine writes to
-// its directory: the judge only ever opens copies.
+// its directory: except for Player, the judge only ever opens copies.
 package raftjudge
 
 import (
@@ -87,6 +87,20 @@ func DumpFS(tb testing.TB, fs vfs.FS, dir string, options ...string) (string, er
 func Run(tb testing.TB, src, dest, script string, options ...string) (string, error) {
 	tb.Helper()
 	return ask(tb, script, append([]string{"run", src, dest}, options...)...)
+}
+
+// Player returns the command that plays the script of its standard input in dir itself. It appends
+// a byte to the file progress for each line "done".
+func Player(tb testing.TB, dir, progress string, options ...string) *exec.Cmd {
+	tb.Helper()
+	Available(tb)
+	p, err := program()
+	if err != nil {
+		tb.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	tb.Cleanup(cancel)
+	return exec.CommandContext(ctx, p, append([]string{"play", dir, progress}, options...)...)
 }
 
 // scratch is a directory in memory where there is such a thing: an engine syncs what it cuts.

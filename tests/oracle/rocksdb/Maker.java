@@ -65,7 +65,7 @@ public final class Maker {
     }
   }
 
-  private static ColumnFamilyOptions options(String cf) {
+  static ColumnFamilyOptions options(String cf) {
     boolean data = cf.equals("default") || cf.equals("write");
     CompressionType no = CompressionType.NO_COMPRESSION;
     CompressionType lz4 = data ? CompressionType.LZ4_COMPRESSION : no;

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 )
@@ -31,4 +32,11 @@ func Make(tb testing.TB, v Version, dir string, cfs []string, ops []Op) {
 	if _, err := run("java", args...); err != nil {
 		tb.Fatalf("RocksDB %s: %v", v, err)
 	}
+}
+
+// Player returns the command that plays scripts on a version of RocksDB, see Player.java.
+func Player(tb testing.TB, v Version) *exec.Cmd {
+	tb.Helper()
+	Available(tb, v)
+	return exec.Command("java", java(tb, v, "Player")...)
 }

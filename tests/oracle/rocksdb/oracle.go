@@ -119,7 +119,7 @@ func jar(v Version) (string, error) {
 	return filepath.Join(root, ".cache", "oracle", "rocksdbjni-"+string(v)+".jar"), err
 }
 
-// classes compiles Oracle.java and Maker.java against the jar and returns the directory of the
+// classes compiles the Java programs against the jar and returns the directory of the
 // classes. They stay beside the jar under the hash of the sources: starting from source takes three
 // times as long.
 func classes(v Version) (string, error) {
@@ -132,7 +132,7 @@ func classes(v Version) (string, error) {
 		return "", err
 	}
 	var text []byte
-	sources := []string{"Oracle.java", "Maker.java"}
+	sources := []string{"Oracle.java", "Maker.java", "Player.java"}
 	for i, name := range sources {
 		sources[i] = filepath.Join(root, "tests", "oracle", "rocksdb", name)
 		b, err := os.ReadFile(sources[i])

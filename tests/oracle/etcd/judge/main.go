@@ -9,6 +9,7 @@
 //	                                runs this member until stdin ends; prints a line when it serves
 //	etcd-judge make SCENARIO SEED OUT
 //	                                makes data directories OUT/<name> and OUT/members.json; see make.go
+//	etcd-judge play DIR PROGRESS    runs one member on DIR, and plays the script of stdin; see play.go
 //	etcd-judge member ...           one member in a process of its own, for make
 //
 // The answers are JSON on stdout.
@@ -86,6 +87,8 @@ func run(args []string) error {
 		return hold(args[1])
 	case "make":
 		return makeDirs(args[1:])
+	case "play":
+		return play(args[1:])
 	case "member":
 		return member(args[1:])
 	default:

@@ -4,20 +4,24 @@
 //!     raftengine-judge dump SRC [option=value...]
 //!     raftengine-judge run SRC DEST [option=value...] < script
 //!     raftengine-judge trials SRC [option=value...] < trials
+//!     raftengine-judge play DIR PROGRESS [option=value...] < script
 //!
 //! Opening an engine writes (it truncates tails, makes a LOCK, recycles files), so SRC is never opened: `dump` works on a
 //! copy that it removes again, `run` on the copy DEST, which must not exist. A SRC that does not exist gives an empty engine.
+//! Only `play` changes its directory.
 //!
 //! A script has one command a line; regions and indexes are decimal, bytes are hex ("-" for none):
 //!
 //!     entries REGION HEX...    eraftpb.Entry messages, byte for byte
 //!     put REGION KEY VALUE     delete REGION KEY     clean REGION     compact REGION INDEX
 //!     write                    writes the operations since the last one as one synced log batch
+//!     write unsynced           the same without a sync
 //!     rewrite [append|rewrite] moves everything out of a queue; then purge
 //!     purge                    purge_expired_files
 //!     reopen                   close and open again
 //!     spans                    prints the first and last file number of each queue
 //!     dump                     prints what the engine holds
+//!     done                     only with `play`: appends a byte to the file PROGRESS
 //!
 //! A trial is one line, a recovery mode and what to do to one file of SRC: "flip FILE OFFSET MASK" (XOR with a decimal byte), "cut
 //! FILE LENGTH", or "none". The engine opens a fresh copy, and the answer is what it holds, then one line:
@@ -33,6 +37,7 @@
 //!     key KEY VALUE
 
 mod entry;
+mod play;
 mod trials;
 
 use std::collections::BTreeMap;
@@ -54,7 +59,10 @@ fn main() {
         ["dump", src, options @ ..] => dump_copy(Path::new(src), options),
         ["run", src, dest, options @ ..] => run(Path::new(src), Path::new(dest), options),
         ["trials", src, options @ ..] => trials::run(Path::new(src), options),
-        _ => Err("usage: dump SRC [option=value...] | run SRC DEST [option=value...] | trials SRC [option=value...]".into()),
+        ["play", dir, progress, options @ ..] => {
+            play::run(Path::new(dir), Path::new(progress), options)
+        }
+        _ => Err("usage: (dump SRC | run SRC DEST | trials SRC | play DIR PROGRESS) [option=value...]".into()),
     };
     if let Err(e) = done {
         eprintln!("{e}");
@@ -99,6 +107,7 @@ fn config(dir: &Path, options: &[&str]) -> Result<Config, Fail> {
             "compression-threshold" => c.batch_compression_threshold = ReadableSize(value.parse()?),
             "recovery-threads" => c.recovery_threads = value.parse()?,
             "recycle" => c.enable_log_recycle = value.parse()?,
+            "prefill" => c.prefill_for_recycle = value.parse()?,
             "recovery-mode" => c.recovery_mode = mode(value)?,
             // Opened as it is: whoever asks gives a copy.
             "spill-dir" => c.spill_dir = Some(value.to_owned()),
@@ -130,12 +139,7 @@ fn open(dir: &Path, options: &[&str]) -> Result<Engine, Fail> {
 
 fn run(src: &Path, dest: &Path, options: &[&str]) -> Result<(), Fail> {
     copy(src, dest)?;
-    let mut s = Session {
-        dir: dest.to_owned(),
-        options,
-        engine: Some(open(dest, options)?),
-        batch: LogBatch::default(),
-    };
+    let mut s = Session::open(dest, options)?;
     for (n, line) in std::io::stdin().lock().lines().enumerate() {
         let line = line?;
         s.command(&line)
@@ -151,7 +155,16 @@ struct Session<'a> {
     batch: LogBatch,
 }
 
-impl Session<'_> {
+impl<'a> Session<'a> {
+    fn open(dir: &Path, options: &'a [&'a str]) -> Result<Self, Fail> {
+        Ok(Session {
+            dir: dir.to_owned(),
+            options,
+            engine: Some(open(dir, options)?),
+            batch: LogBatch::default(),
+        })
+    }
+
     fn command(&mut self, line: &str) -> Result<(), Fail> {
         let engine = self.engine.as_ref().ok_or("the engine is closed")?;
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -175,9 +188,9 @@ impl Session<'_> {
                 self.batch
                     .add_command(region.parse()?, Command::Compact { index })
             }
-            ["write"] => {
+            ["write", how @ ..] => {
                 let mut b = std::mem::take(&mut self.batch);
-                engine.write(&mut b, true)?;
+                engine.write(&mut b, how != ["unsynced"])?;
             }
             ["rewrite"] | ["rewrite", "append"] => {
                 engine.purge_manager().must_rewrite_append_queue(None, None)
