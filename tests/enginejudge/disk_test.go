@@ -27,11 +27,12 @@ const (
 	lostFile fault = "lost-file"
 )
 
-// aim says when a fault strikes: from a step of the script on, it waits for a call of some kind,
-// and then lets some more calls pass.
+// aim says when a fault strikes: from a step of the script on, it waits for a certain call, and
+// then lets some more calls pass.
 type aim struct {
 	step  int
 	after callKind // "": any call
+	file  string   // a part of the call's path
 	skip  int
 }
 
@@ -50,10 +51,10 @@ type disk struct {
 	fault  fault // noFault once it has struck
 	aim    aim
 	frozen bool
-	// hit is the call that has met the fault, in the step hitStep.
-	hit     call
-	hitStep int
-	cache   *pageCache // only for a power cut
+	// aimedAt is the call that the fault has waited for, in the step aimedStep.
+	aimedAt   call
+	aimedStep int
+	cache     *pageCache // only for a power cut
 }
 
 // roomy are the limits of a disk that is not full.
@@ -90,7 +91,7 @@ func (d *disk) allow(c call) bool {
 		return true
 	}
 	if !d.frozen && d.isDue(c) {
-		d.hit, d.hitStep = c, d.stepsDone()
+		d.t.Log(d.fault, "before", c, "in step", d.stepsDone())
 		d.strike()
 	}
 	if !d.frozen && d.cache != nil {
@@ -112,10 +113,13 @@ func (d *disk) isDue(c call) bool {
 	if d.fault == noFault || isInfoLog || d.stepsDone() < d.aim.step {
 		return false
 	}
-	if d.aim.after != "" && d.aim.after != c.kind {
+	if d.aim.after != "" && d.aim.after != c.kind || !strings.Contains(c.path, d.aim.file) {
 		return false
 	}
-	d.aim.after = ""
+	if d.aimedAt == (call{}) {
+		d.aimedAt, d.aimedStep = c, d.stepsDone()
+	}
+	d.aim.after, d.aim.file = "", ""
 	d.aim.skip--
 	return d.aim.skip < 0
 }
@@ -166,7 +170,7 @@ func (d *disk) suffer(f fault, at aim, l library, script string) int {
 		d.t.Fatalf("before the fault: %v", err)
 	}
 	done := d.stepsDone()
-	d.t.Logf("%s at %v, in step %d: %v", f, d.hit, d.hitStep, err)
+	d.t.Log("the library ends with:", err)
 	switch f {
 	case noBlock, noInode:
 		if d.rand.IntN(2) == 0 {

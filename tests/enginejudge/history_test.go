@@ -79,11 +79,13 @@ type history struct {
 	// setup counts the steps that create the store. No fault strikes them.
 	setup int
 	now   mvcc.TS
+	// keyPadding makes the records of the MANIFEST long enough to cross its pages.
+	keyPadding int
 }
 
 // newHistory draws a life. With peers above 1, the regions have replicas on other stores.
 func newHistory(r *rand.Rand, log raftStore, peers int) *history {
-	h := &history{rand: r, log: log, now: 470_000_000_000_000_000}
+	h := &history{rand: r, log: log, now: 470_000_000_000_000_000, keyPadding: 900 * r.IntN(2)}
 	h.bootstrap(4+r.IntN(3), peers)
 	h.setup = len(h.steps)
 	// The first region gets large entries, and then rests. Its log moves to the rewrite queue.
@@ -214,6 +216,7 @@ const longestShortValue = 255
 func (h *history) commit(r *replica, size int) []row {
 	h.now += 1 << 18
 	key := binary.BigEndian.AppendUint64(append(tablePrefix(r.Id), "_r"...), uint64(h.now)|1<<63)
+	key = append(key, randomBytes(h.rand, h.keyPadding)...)
 	value := randomBytes(h.rand, size)
 	w := mvcc.Write{Type: mvcc.WritePut, StartTS: h.now}
 	var rows []row
@@ -296,7 +299,7 @@ func (h *history) ingest(r *replica) {
 	e := entry{file: fmt.Sprintf("import/%x-%x-%x-%x-%x_%d_%d_%d_write.sst", id[:4], id[4:6],
 		id[6:8], id[8:10], id[10:], r.Id, r.RegionEpoch.ConfVer, r.RegionEpoch.Version)}
 	upload := "upload " + e.file
-	for range 1 + h.rand.IntN(40) {
+	for range 1 + h.rand.IntN(20) {
 		record := h.commit(r, longestShortValue)[0]
 		e.rows = append(e.rows, record)
 		upload += fmt.Sprintf(" %X %X", record.key, record.value)

@@ -4,6 +4,7 @@ package enginejudge
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,11 +14,13 @@ import (
 	"testing"
 )
 
-// operator types check, pastes its last command, and accepts the problems that a refusal names.
+// operator types check, pastes its last command, and adds the flags that a refusal names.
 type operator struct {
 	t    *testing.T
 	tool string
 	home string
+	// hasVouchedForOthers is set once a repair may leave the regions to the other stores.
+	hasVouchedForOthers bool
 }
 
 // screen is the output of a command.
@@ -64,7 +67,9 @@ func (s screen) commands() (lines []string) {
 	return lines
 }
 
-var forceFlag = regexp.MustCompile(`--force=[a-z,-]+`)
+const othersAreWhole = "--other-replicas=whole"
+
+var namedFlag = regexp.MustCompile(`--force=[a-z,-]+|` + othersAreWhole)
 
 // repair follows the advice of a check of dir. It returns the screen of the last command.
 func (o *operator) repair(dir string, checked screen) (screen, error) {
@@ -83,9 +88,14 @@ func (o *operator) repair(dir string, checked screen) (screen, error) {
 	for {
 		s := o.paste(line)
 		if s.status == 0 {
+			o.hasVouchedForOthers = o.hasVouchedForOthers || strings.Contains(line, othersAreWhole)
 			return s, nil
 		}
-		flags := forceFlag.FindAllString(s.text[max(0, strings.LastIndex(s.text, "error: ")):], -1)
+		refusal := s.text[max(0, strings.LastIndex(s.text, "error: ")):]
+		flags := namedFlag.FindAllString(refusal, -1)
+		if strings.Contains(refusal, "--cluster-id ID --store-id ID") {
+			flags = append(flags, fmt.Sprint("--cluster-id ", clusterID, " --store-id ", storeID))
+		}
 		flags = slices.DeleteFunc(flags, func(f string) bool { return strings.Contains(line, f) })
 		if s.status != 1 || len(flags) == 0 {
 			return s, errors.New("the printed command fails, and names no flag")

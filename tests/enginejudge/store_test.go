@@ -139,8 +139,10 @@ func (r *replica) lossIn(rows map[rowKey][]byte, logs raftLogs, acknowledged uin
 	switch {
 	case region.State == raft_serverpb.PeerState_Tombstone:
 		return loss{what: "it is a tombstone"}
-	case region.Region == nil || apply.TruncatedState == nil:
-		return loss{what: "a state is missing", shows: true}
+	case region.Region == nil:
+		return regionIsGone
+	case apply.TruncatedState == nil:
+		return loss{what: "it has no apply state", shows: true}
 	case max(state.LastIndex, initialIndex) < apply.CommitIndex:
 		return loss{what: fmt.Sprintf("the log ends at %d, before the commit index %d",
 			state.LastIndex, apply.CommitIndex), shows: true}

@@ -49,6 +49,8 @@ type loss struct {
 	shows bool
 }
 
+var regionIsGone = loss{what: "it has no region state", shows: true}
+
 // fault says what check has to find; "" if nothing.
 func (o opened) fault() string {
 	if o.refusal != nil {
@@ -106,8 +108,8 @@ func play(t *testing.T, tool string, seed uint64) result {
 	}
 	t.Log(s)
 	d, kinds := newDisk(t, r), s.stepKinds()
-	done := s.live(d, res.fault, drawAim(r, kinds))
-	res.moment = describeMoment(kinds, d.hitStep, d.hit)
+	done := s.live(d, res.fault, drawAim(r, kinds, rareFiles[res.library]))
+	res.moment = describeMoment(kinds, d.aimedStep, d.aimedAt)
 	if res.fault == lostFile {
 		d.loseFile(s.mayLose)
 	}
@@ -115,23 +117,33 @@ func play(t *testing.T, tool string, seed uint64) result {
 		must(t, os.CopyFS(filepath.Join(keep, fmt.Sprint(seed)), os.DirFS(d.dir)))
 	}
 	t.Logf("%d of %d steps are acknowledged", done, len(kinds))
-	j := &judge{operator: operator{t, tool, t.TempDir()}, server: s, disk: d,
+	j := &judge{operator: operator{t: t, tool: tool, home: t.TempDir()}, server: s, disk: d,
 		isDamaged: res.fault == lostFile}
 	res.outcome, res.why = j.verdict()
 	return res
 }
 
-// drawAim gives each kind of step the same chance, however rare it is. Half of the faults then wait
-// for a call that changes a name, as in a rotation.
-func drawAim(r *rand.Rand, kinds []string) aim {
+// rareFiles are those that a library writes too seldom to be hit by chance.
+var rareFiles = map[libraryName]string{raftEngineName: ".rewrite", rocksDBName: "/MANIFEST-",
+	etcdName: ".snap"}
+
+// drawAim gives each kind of step the same chance, however rare it is. Some faults then wait for a
+// call that changes a name, as in a rotation, or for the rare file.
+func drawAim(r *rand.Rand, kinds []string, rareFile string) aim {
 	steps := map[string][]int{}
 	for i, kind := range kinds {
 		steps[kind] = append(steps[kind], i)
 	}
 	delete(steps, "")
 	among := steps[slices.Sorted(maps.Keys(steps))[r.IntN(len(steps))]]
-	return aim{step: among[r.IntN(len(among))], skip: r.IntN(1 + r.IntN(14)),
-		after: []callKind{"", "", syncs, creates, renames, removes}[r.IntN(6)]}
+	at := aim{step: among[r.IntN(len(among))], skip: r.IntN(1 + r.IntN(14))}
+	switch r.IntN(5) {
+	case 0, 1:
+		at.after, at.skip = []callKind{creates, renames, removes}[r.IntN(3)], r.IntN(4)
+	case 2:
+		at.file, at.skip = rareFile, r.IntN(3)
+	}
+	return at
 }
 
 // describeMoment names the work of a library at a call of a step.
@@ -219,6 +231,7 @@ func (j *judge) repairAll(checked screen, before opened) (_ outcome, why string)
 		switch {
 		case wasEntire && !j.isDamaged:
 			return deletedReplica, fmt.Sprintf("%s: region %d: %s", first, region, is.what)
+		case is == regionIsGone && j.hasVouchedForOthers:
 		case is.shows && !namesLoss:
 			return lostRows, fmt.Sprintf("%s: region %d: %s", first, region, is.what)
 		}
@@ -228,7 +241,7 @@ func (j *judge) repairAll(checked screen, before opened) (_ outcome, why string)
 
 // afterNewPD judges the advice to give up all keys of a PD.
 func (j *judge) afterNewPD(before opened) (_ outcome, why string) {
-	if before.isEntire() {
+	if before.isEntire() && !j.isDamaged {
 		return deletedReplica, "a new PD replaces one that starts"
 	}
 	if err := j.open(j.disk, j.disk.dir).refusal; err != nil {
