@@ -43,8 +43,6 @@ const (
 	fieldSnapshotIndex, fieldSnapshotTerm            = 1, 2
 )
 
-const sector = 512
-
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // segment is one file of the log.
@@ -165,7 +163,8 @@ func (r *logReader) readSegment(fs fsys.FS, path string) error {
 		}
 		r.sum = crc32.Update(r.sum, castagnoli, data)
 		if !decoded || r.sum != crc {
-			if r.last && hasEmptySector(r.buf, at+8) {
+			// etcd takes a record with a blank sector for a write that a crash has interrupted.
+			if r.last && fsys.HasBlankSector(r.buf, at+8) {
 				return torn()
 			}
 			return errs.Corruptf(path, at, "the checksum of a record does not match")
@@ -175,19 +174,6 @@ func (r *logReader) readSegment(fs fsys.FS, path string) error {
 		}
 	}
 	return nil
-}
-
-// hasEmptySector tells whether b, at this offset of its file, has only zeros in one sector. etcd
-// takes such a record for a write that a crash has interrupted.
-func hasEmptySector(b []byte, at int64) bool {
-	for len(b) > 0 {
-		n := min(len(b), int(sector-at%sector))
-		if !slices.ContainsFunc(b[:n], func(x byte) bool { return x != 0 }) {
-			return true
-		}
-		b, at = b[n:], at+int64(n)
-	}
-	return false
 }
 
 // decodeFields decodes a protobuf message without its generated type. n[i] is the integer field
