@@ -134,14 +134,17 @@ func (s *State) provenWALs() (numbers []uint64) {
 // wasSetByFlush tells whether a LogNumber surely comes from a flush. A flush sets the number of one
 // column family, but a recovery or a repair sets that of all. For example, if changes gave 12 to
 // two of four families, 000012.log has existed. If they gave 12 to all four, that is not sure.
+//
+// RocksDB 6.4 recovers one family after the other, and may begin a new MANIFEST between two of
+// them. So the families that have the number in the MANIFEST's snapshot count, too.
 func (s *State) wasSetByFlush(log uint64) bool {
-	families := map[uint32]bool{}
+	families, changed := map[uint32]bool{}, false
 	for _, l := range s.trail.logs {
-		if l.log == log && !l.snapshot {
-			families[l.cf] = true
+		if l.log == log {
+			families[l.cf], changed = true, changed || !l.snapshot
 		}
 	}
-	return len(families) > 0 && len(families) < len(s.CFs)
+	return changed && len(families) < len(s.CFs)
 }
 
 // optionsNumberOfLastOpen returns the number of the first OPTIONS file after this MANIFEST; 0 if

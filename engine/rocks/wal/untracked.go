@@ -68,9 +68,7 @@ func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
 		case there || n < minLog:
 		case at == 0 && !newest && !w.Exact:
 			// It is older than all existing WALs, so RocksDB 6.4 may have deleted it as obsolete.
-		case newest && !w.Exact && at > 0 && at == len(logs) && n == p.report.MaxLog+1:
-			// A recovery of RocksDB 6.4 records the last WAL's number plus one for each family. If
-			// it is killed halfway, that looks like a flush, but no such WAL need have existed.
+		case newest && at > 0 && p.mayBeFromRecovery(n):
 		default:
 			p.reportLost(MissingWAL, n, 0, "the file is missing: the MANIFEST shows that RocksDB has "+
 				"created it, and still needs it")
@@ -78,15 +76,22 @@ func (p *replayer) checkNamed(logs []*LogReport, minLog uint64) {
 	}
 }
 
+// mayBeFromRecovery tells whether a number of Witness.Logs may name no WAL. A recovery of RocksDB
+// 6.4 records the last WAL's number plus one for each family. If it is killed halfway, that looks
+// like a flush.
+func (p *replayer) mayBeFromRecovery(n uint64) bool {
+	return !p.input.Witness.Exact && n == p.report.MaxLog+1
+}
+
 // checkEmptied reports empty WALs that had records. RocksDB begins a new WAL only if the current
 // one has records, and syncs the old one before a flush.
 func (p *replayer) checkEmptied(logs []*LogReport) {
-	named := p.input.Witness.Logs
 	for i, l := range logs {
 		if l.Size != 0 {
 			continue
 		}
-		newerIsNamed := len(named) > 0 && named[len(named)-1] > l.Number
+		newerIsNamed := slices.ContainsFunc(p.input.Witness.Logs,
+			func(n uint64) bool { return n > l.Number && !p.mayBeFromRecovery(n) })
 		hasRecords := func(l *LogReport) bool { return l.Records > 0 }
 		if newerIsNamed || slices.ContainsFunc(logs[i+1:], hasRecords) {
 			p.reportLost(ShortWAL, l.Number, 0, "the file is empty, but it had records: RocksDB has "+
