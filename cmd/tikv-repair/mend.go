@@ -14,6 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/regionedit"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
@@ -158,6 +159,9 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	a.Track(stores)
 	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
+	if err == nil && res.State == commit.StateUnchanged {
+		err = a.JudgeQuickly(ctx, []string{dir}).RefuseNothingToDo(agent.CommandMend, nil, po.Forced)
+	}
 	addLossSummary(res, nil, po.Forced)
 	return printOutcome(a, res, err,
 		func(r *agent.Result) *term.Doc { return a.afterStoreRepairDoc(screen, r, dir) })

@@ -154,7 +154,7 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	}
 	var beforeStart hint.Message
 	if err == nil && res != nil {
-		beforeStart = a.findObstaclesToStart(cmd.Context(), res, o.pd, dirs)
+		beforeStart, err = a.checkUnchanged(cmd.Context(), command, res, o.pd, dirs)
 	}
 	// --json prints the result after an error, too.
 	return printOutcome(a, res, err, func(r *repair.ClusterResult) *term.Doc {
@@ -190,22 +190,26 @@ func (a *app) withoutRetired(ctx context.Context, members []string) []string {
 	return others
 }
 
-// findObstaclesToStart keeps "Nothing to do" from being the last word if the cluster would not
-// serve. It then sets res.StartObstacles, and returns the next step; otherwise nil.
-func (a *app) findObstaclesToStart(ctx context.Context, res *repair.ClusterResult,
-	pds, stores []string) hint.Message {
-	if res.State != commit.StateUnchanged || res.DoneBefore || len(pds) == 0 {
-		return nil
+// checkUnchanged keeps "Nothing to do" from being the last word. It fails if check wants a repair.
+// If the cluster would not serve for another reason, it sets res.StartObstacles, and returns the
+// next step.
+func (a *app) checkUnchanged(ctx context.Context, command string, res *repair.ClusterResult,
+	pds, stores []string) (hint.Message, error) {
+	if res.State != commit.StateUnchanged || res.DoneBefore {
+		return nil, nil
 	}
 	dirs := slices.Concat(pds, stores)
 	v := a.JudgeQuickly(ctx, dirs)
-	if !v.NeedsPreparation() {
-		return nil
+	if err := v.RefuseNothingToDo(command, res.Plan.FailedStores, res.Plan.Forced); err != nil {
+		return nil, err
+	}
+	if len(pds) == 0 || !v.NeedsPreparation() {
+		return nil, nil
 	}
 	next := v.CheckFirst(dirs)
 	a.EndWith(next)
 	res.StartObstacles = problem.Describe(v.Obstacles())
-	return next.Text()
+	return next.Text(), nil
 }
 
 // runCluster runs repair.Cluster on stores that may be on other hosts. The caller has already

@@ -2,9 +2,11 @@ package recommend
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 )
@@ -76,4 +78,28 @@ func (v *Verdict) warnAgainstStart() string {
 	why := cmp.Or(strings.Join(names, ", "), "the cluster is not ready")
 	return startNoServer + ", because a quick check reports: " + why +
 		". Find out what the cluster needs"
+}
+
+// RefuseNothingToDo returns the error of a repair that has found nothing to change, although check
+// sends the operator to that repair for an error; nil if it does not. Otherwise the two commands
+// would point to each other. givenUp are stores that the repair has left out, and accepted the
+// names of the problems that the operator lets stay.
+func (v *Verdict) RefuseNothingToDo(command string, givenUp []uint64, accepted []string) error {
+	// check sends nobody to reset for an error.
+	if v == nil || command == "reset" || v.Next.Kind != Recover && v.Next.Kind != RepairStore {
+		return nil
+	}
+	for _, s := range v.Stores {
+		for _, p := range s.Problems {
+			if isError(p) && isCuredByMend(p) && !slices.Contains(givenUp, s.StoreID) &&
+				!slices.Contains(accepted, p.Name()) {
+				return &errs.Error{Class: errs.ErrProblems, Op: command, Path: s.Dir,
+					Reason: fmt.Sprintf("check reports %s (%s), but this command cannot repair "+
+						"that; nothing was written", p.Name(), p.Where()),
+					Advice: hint.Say("restore the store from a copy, or declare it lost: "+
+						"`recover --failed-stores %d DIR…`, with the other stores", s.StoreID)}
+			}
+		}
+	}
+	return nil
 }
