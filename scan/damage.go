@@ -89,13 +89,6 @@ func (l *damageList) addManifest(db *rocks.DB) {
 	if db.Rebuilt != nil {
 		l.addDoubtfulSSTs(db.Rebuilt)
 	}
-	// Unnamed counts the SSTs outside of a MANIFEST whose end is cut off.
-	if db.Unnamed > 0 {
-		l.addFile(db.State.Path, noCF, errs.Corruptf("", 0,
-			"the file ends in the middle of a record, and %s not named in it: data that is "+
-				"only there is lost, and TiKV deletes such tables when it starts",
-			humanize.Plural(db.Unnamed, "table is", "tables are")))
-	}
 }
 
 // addDoubtfulSSTs adds the doubts that remain if the list of live SSTs was rebuilt from the files.

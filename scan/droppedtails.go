@@ -37,7 +37,9 @@ func (s *Store) DroppedTails() []string {
 	}
 	if s.RaftReport != nil {
 		for _, f := range s.RaftReport.Files {
-			if f.Tail == raftlog.TailOther && f.Behind == 0 { // zeros are preallocated space
+			// Zeros are preallocated space.
+			isDamage := f.IsCutShort() && (f.Lost || s.lacksDroppedLog)
+			if (f.Tail == raftlog.TailOther || f.Behind > 0) && !isDamage {
 				out = append(out, fmt.Sprintf("%s is readable up to offset %d of %d (%s); the "+
 					"rest is dropped",
 					f.Path, f.Valid, f.Size, f.Stop))

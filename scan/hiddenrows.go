@@ -51,10 +51,7 @@ func (s *Store) harmlessDamagedFiles() map[string]bool {
 		markHarmless(s.Layout.BadConfig)
 	}
 	for _, db := range s.Databases() {
-		// If the MANIFEST does not name all SSTs, its lost end may have named files with rows.
-		if db.Unnamed == 0 {
-			markHarmless(db.Mended) // the error of CURRENT or the MANIFEST
-		}
+		markHarmless(db.Mended) // the error of CURRENT or the MANIFEST
 	}
 	return harmless
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/lostfiles"
@@ -90,7 +89,7 @@ func (s *Store) LogAfterDamage(region, index uint64) bool {
 		!slices.ContainsFunc(s.Found.Files, func(f lostfiles.File) bool { return f.Unproven })
 }
 
-// raftLogDamage lists the parts of raft-engine's files that TiKV drops without a message.
+// raftLogDamage lists the synced parts of raft-engine's files that are lost.
 func (s *Store) raftLogDamage() []problem.Problem {
 	rep := s.RaftReport
 	if rep == nil {
@@ -104,13 +103,7 @@ func (s *Store) raftLogDamage() []problem.Problem {
 		}
 	}
 	var ps []problem.Problem
-	add := func(path, reason string) {
-		ps = append(ps, &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: path, Reason: reason})
-	}
-	addUndecodable := func(path, reason string) {
-		ps = append(ps, &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: path, Reason: reason,
-			Undecodable: true})
-	}
+	add := func(path, reason string) { ps = append(ps, droppedPart{path, reason, false}.of(s)) }
 	// raft-engine always has a file to append to. The rewrite queue alone has only old entries.
 	appendable := func(f raftlog.FileReport) bool { return f.Queue == raftlog.Append }
 	if !slices.ContainsFunc(rep.Files, appendable) {
@@ -122,26 +115,56 @@ func (s *Store) raftLogDamage() []problem.Problem {
 		}
 	}
 	for _, f := range rep.Files {
-		switch {
-		case f.Skipped:
-			addUndecodable(f.Path, f.SkippedWhat())
-		case f.BadHeader != "":
-			addUndecodable(f.Path, "its header does not decode ("+f.BadHeader+
-				"); TiKV empties the file")
-		case f.Behind > 0:
-			addUndecodable(f.Path, fmt.Sprintf("the batch at offset %d does not decode (%s), and "+
-				"intact ones follow from offset %d on: TiKV drops all of them",
-				f.Valid, f.Stop, f.Behind))
-		case f.Torn:
-			add(f.Path, "the entries of its last batch are damaged; TiKV drops the batch")
+		if f.Skipped {
+			ps = append(ps, droppedPart{f.Path, f.SkippedWhat(), true}.of(s))
+		} else if f.Lost {
+			ps = append(ps, cutShort(&f).of(s))
+		}
+	}
+	if s.lacksDroppedLog {
+		for _, part := range droppedParts(rep) {
+			ps = append(ps, part.of(s))
+		}
+	}
+	return ps
+}
+
+// droppedPart is a part of raft-engine's files that TiKV drops without a message.
+type droppedPart struct {
+	path, reason string
+	undecodable  bool
+}
+
+func (p droppedPart) of(s *Store) problem.Problem {
+	return &problem.RaftLogDamage{Store: s.Ident.StoreID, Path: p.path, Reason: p.reason,
+		Undecodable: p.undecodable}
+}
+
+// droppedParts lists the parts that are damage only if a replica misses something. raft-engine
+// also leaves them by itself: see leftovers.go.
+func droppedParts(rep *raftlog.Report) (parts []droppedPart) {
+	for _, f := range rep.Files {
+		if f.IsCutShort() && !f.Skipped && !f.Lost {
+			parts = append(parts, cutShort(&f))
 		}
 	}
 	for _, path := range rep.Ignored {
-		add(path, "TiKV ignores the file, because there is a gap in the file numbers")
+		parts = append(parts, droppedPart{path: path,
+			reason: "TiKV ignores the file, because there is a gap in the file numbers"})
 	}
-	if n := rep.DroppedAtomic; n > 0 {
-		add(rep.Dir, humanize.Plural(n, "atomic group of the rewrite queue has no end",
-			"atomic groups of the rewrite queue have no end"))
+	return parts
+}
+
+// cutShort describes the end of a file that is cut short.
+func cutShort(f *raftlog.FileReport) droppedPart {
+	switch {
+	case f.BadHeader != "":
+		return droppedPart{f.Path, "its header does not decode (" + f.BadHeader +
+			"); TiKV empties the file", true}
+	case f.Behind > 0:
+		return droppedPart{f.Path, fmt.Sprintf("the batch at offset %d does not decode (%s), and "+
+			"intact ones follow from offset %d on: TiKV drops all of them",
+			f.Valid, f.Stop, f.Behind), true}
 	}
-	return ps
+	return droppedPart{f.Path, "the entries of its last batch are damaged; TiKV drops the batch", false}
 }

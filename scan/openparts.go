@@ -68,7 +68,7 @@ func OpenParts(fs fsys.FS, l *engine.Layout, o Options) (*Store, []PartError, er
 		s.trackSums() // its border decides how a pass computes the sums
 	}
 	// Look for signs of missing files that RocksDB's own files do not show.
-	if err := s.findLostFiles(); err != nil {
+	if err := errors.Join(s.weighRaftLeftovers(), s.findLostFiles()); err != nil {
 		return nil, nil, errors.Join(err, s.Close())
 	}
 	return s, failed, nil
@@ -81,6 +81,9 @@ func (s *Store) openData() error {
 		HeadProps: boundProps, Bound: boundOf,
 		Manifest: s.options.Manifest, Rebuild: RebuildOptions(families)})
 	if err != nil {
+		return err
+	}
+	if err := s.weighUnsyncedData(); err != nil {
 		return err
 	}
 	// Look for SSTs that ldb unsafe_remove_sst_file has taken out of the MANIFEST.

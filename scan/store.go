@@ -187,6 +187,8 @@ type Store struct {
 	entryDamageMu sync.Mutex
 	// entryDamage has the unreadable raft log entries that readers have passed to Met.
 	entryDamage []*problem.RaftLogDamage
+	// lacksDroppedLog is set if raft-engine drops parts of its files, and a replica misses something.
+	lacksDroppedLog bool
 	// addedDamage has the problems that were passed to Lacks. Damage includes them.
 	addedDamage []problem.Problem
 
@@ -277,6 +279,9 @@ func (s *Store) openRest() error {
 	if err := s.checkFamilies(); err != nil {
 		return err
 	}
+	if err := s.weighUnsyncedData(); err != nil {
+		return err
+	}
 	if err := s.findRemovedSSTs(); err != nil {
 		return err
 	}
@@ -293,12 +298,20 @@ func (s *Store) openRest() error {
 	if err := s.openRaft(); err != nil {
 		return err
 	}
+	if err := s.weighRaftLeftovers(); err != nil {
+		return err
+	}
 	// Look for losses that RocksDB's own files may not show: the newest write-ahead log was
 	// emptied, or a file is missing.
 	newestLogErr := s.checkNewestLog()
 	lostFilesErr := s.findLostFiles()
 	if err := cmp.Or(newestLogErr, lostFilesErr); err != nil {
 		return err
+	}
+	if s.DB.State.TornTail { // the torn record may be a lost one, which added an ingested SST
+		if err := s.FindUnlisted(); err != nil {
+			return err
+		}
 	}
 	// Sums caches the checksums of replicas until their rows change. Track changes from here on.
 	if s.options.Sums != nil {

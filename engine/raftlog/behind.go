@@ -5,27 +5,17 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
-
-	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 )
 
 // findIntactBatchAfter returns the offset of an intact batch of this file after off, where decoding
 // has failed; 0 if there is none within longestBatch bytes.
 //
-// That tells damage from the end of the log. If a batch follows, the bytes at off are damaged, such
-// as sectors that ddrescue could not read. Otherwise they are preallocated space, or the former
+// If no batch follows, the bytes at off are the end of the log: preallocated space, or the former
 // content of a recycled file. Former batches fail their checksum, because raft-engine XORs it with
-// a signature: the file's number.
-func findIntactBatchAfter(fs fsys.FS, lf *logFile, version uint64, off int64) (int64, error) {
-	f, err := fs.Open(lf.path)
-	if err != nil {
-		return 0, errs.IO("open", lf.path, err)
-	}
-	defer f.Close()
-	w := newWindow(f, lf.path, lf.size)
-	sig, b := signature(version, lf.seq), new(batch)
-	end := min(lf.size, off+longestBatch) - batchHeaderLen
+// a signature, sig: the file's number.
+func findIntactBatchAfter(w *window, sig uint32, off int64) (int64, error) {
+	b := new(batch)
+	end := min(w.size, off+longestBatch) - batchHeaderLen
 	zeros := make([]byte, windowSize)
 	off++
 	for off <= end {
@@ -45,7 +35,7 @@ func findIntactBatchAfter(fs fsys.FS, lf *logFile, version uint64, off int64) (i
 			if !mayBeBatchHeader(head) {
 				continue
 			}
-			hdr, err := decodeBatchHeader(head, lf.size-off)
+			hdr, err := decodeBatchHeader(head, w.size-off)
 			if err != nil {
 				continue
 			}

@@ -88,9 +88,11 @@ type FileReport struct {
 	// batches after Valid are lost, but the newer files are read. This happens only with
 	// TolerateAny.
 	Skipped bool `json:"skipped,omitempty"`
-	// Behind is the offset of an intact batch after the bytes at Valid that do not decode: these
-	// bytes are damaged. It is 0 if Valid is the end of the log.
+	// Behind is the offset of an intact batch after the bytes at Valid that do not decode; 0 if
+	// there is none.
 	Behind int64 `json:"-"`
+	// Lost is set if the last file of a queue shows that the bytes at Valid were synced.
+	Lost bool `json:"-"`
 }
 
 // Report describes what Open found.
@@ -186,8 +188,7 @@ func (e *Engine) AfterDamage(region, index uint64) bool {
 		return false
 	}
 	return !slices.ContainsFunc(e.report.Files, func(f FileReport) bool {
-		lostBatches := f.Skipped || f.BadHeader != "" || f.Behind > 0 || f.Torn
-		return f.Queue == Append && f.Seq >= file.seq && lostBatches
+		return f.Queue == Append && f.Seq >= file.seq && (f.Skipped || f.IsCutShort())
 	})
 }
 

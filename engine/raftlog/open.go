@@ -250,7 +250,7 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 	}
 	report := FileReport{Path: lf.path, Queue: lf.queue, Seq: lf.seq,
 		Version: scanned.header.Version, Size: lf.size, Valid: scanned.valid,
-		Batches: scanned.batches, Torn: scanned.torn, Tail: TailNone}
+		Batches: scanned.batches, Torn: scanned.tornEnd > 0, Tail: TailNone}
 	lf.version, lf.lastBatch = scanned.header.Version, scanned.lastBatch
 	r.files[len(r.files)-1] = lf
 	if scanned.badHead != nil {
@@ -273,10 +273,8 @@ func (r *recovery) replayFile(lf logFile, last bool, pending atomicGroups) error
 			}
 		}
 		report.Stop, report.Skipped = scanned.bad.Error(), !last
-		// An intact batch further on shows that this is damage, and not the end of the log.
-		if last && scanned.badHead == nil {
-			if report.Behind, err = findIntactBatchAfter(r.fs, &lf, scanned.header.Version,
-				scanned.valid); err != nil {
+		if last {
+			if err := r.examineEnd(&lf, &scanned, &report); err != nil {
 				return err
 			}
 		}

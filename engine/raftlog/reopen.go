@@ -45,7 +45,7 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 				return false, err
 			}
 			old.size, old.modTime = listed.size, listed.modTime
-			rep.Size, rep.Stop, rep.Tail, rep.Behind = listed.size, "", TailNone, 0
+			rep.Size, rep.Stop, rep.Tail, rep.Behind, rep.Lost = listed.size, "", TailNone, 0, false
 		case listed.size != old.size || !listed.modTime.Equal(old.modTime):
 			return false, nil
 		}

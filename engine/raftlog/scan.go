@@ -187,8 +187,8 @@ type fileScan struct {
 	lastBatch int64 // offset of that batch
 	batches   int   // number of good batches
 	bad       error // why the bytes at valid do not decode; nil at a clean end of the file
-	// torn is set when the final batch was dropped because its entries block is broken.
-	torn bool
+	// tornEnd is the end of the final batch, if that was dropped because its entries block is broken.
+	tornEnd int64
 }
 
 // Values for the parameter entries of scanFile.
@@ -235,7 +235,7 @@ func scanFile(fs fsys.FS, lf *logFile, entries bool, fn func(b *batch) error) (f
 					return s, err
 				}
 				if !ok {
-					s.valid, s.torn = cur.off, true
+					s.valid, s.tornEnd = cur.off, cur.end()
 					s.bad = fmt.Errorf("entries block of the final batch is broken")
 					return s, nil
 				}

@@ -40,9 +40,6 @@ type DB struct {
 	// source; nil if there is none. Rebuilt is not nil if the version was made from the tables.
 	Mended  error
 	Rebuilt *rebuild.Report
-	// Unnamed counts the tables that are not live, if the end of the MANIFEST is torn. The lost end
-	// may have named them.
-	Unnamed int
 	// LastSeq is the largest sequence number in use, logs included.
 	LastSeq uint64
 	// Budget is Options.Budget.

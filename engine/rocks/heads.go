@@ -110,20 +110,13 @@ func (db *DB) findLost() error {
 			db.legacy[n] = true
 		}
 	}
-	live := 0
 	for name, cf := range db.cfs {
 		for _, f := range cf.Files() {
-			if _, ok := there[f.Number]; ok {
-				live++
-			} else if db.stagedPath == nil || db.stagedPath(f.Number) == "" {
+			_, exists := there[f.Number]
+			if !exists && (db.stagedPath == nil || db.stagedPath(f.Number) == "") {
 				cf.lost = append(cf.lost, LostTable{f, sst.Gone(db.usualPath(f.Number), name)})
 			}
 		}
-	}
-	// If the end of the MANIFEST is torn, count the SSTs in the directory that it does not list.
-	// The lost end may have added them.
-	if db.State.TornTail {
-		db.Unnamed = max(0, len(there)-live)
 	}
 	return nil
 }

@@ -59,3 +59,12 @@ func (db *DB) NoteLostLog(log, intact uint64, reason string) {
 		&wal.Problem{Kind: wal.MissingWAL, Log: log, Path: db.WALDir, Reason: reason})
 	db.Log.Intact, db.Salvaged = intact, true
 }
+
+// MayEndUnsynced tells whether the write-ahead logs have problems that a power cut explains. The
+// view then has the state with which RocksDB opens. See wal.Report.MayBeUnsynced.
+func (db *DB) MayEndUnsynced(passesTornEnd bool) (bool, error) {
+	if db.Log.Err() == nil || db.Salvaged || db.Rebuilt != nil {
+		return false, nil
+	}
+	return db.Log.MayBeUnsynced(db.FS, db.replayInput(), passesTornEnd)
+}

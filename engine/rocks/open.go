@@ -99,8 +99,8 @@ func Open(fs fsys.FS, dir string, o Options) (*DB, error) {
 	if err := db.loadFamilies(o); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
-	mayRebuild := o.Manifest == ManifestMended && o.State == nil
-	if mayRebuild {
+	// A torn end is normal, but is also what a truncated MANIFEST most often has.
+	if o.State == nil && (o.Manifest == ManifestMended || db.State.TornTail) {
 		return db.reopenIfManifestEndLost(o)
 	}
 	return db, nil
@@ -162,7 +162,7 @@ func (db *DB) loadLogs(o Options) (err error) {
 
 // reopenIfManifestEndLost returns db, unless its readable MANIFEST has lost its last records. Only
 // the replayed logs can show that. It then closes db, and opens a version that is rebuilt from the
-// tables. db is also closed after an error.
+// tables, if o allows that. db is also closed after an error.
 func (db *DB) reopenIfManifestEndLost(o Options) (*DB, error) {
 	damage, err := db.detectLostManifestEnd()
 	if err != nil {
@@ -171,8 +171,8 @@ func (db *DB) reopenIfManifestEndLost(o Options) (*DB, error) {
 	if damage == nil {
 		return db, nil
 	}
-	if err := db.Close(); err != nil {
-		return nil, err
+	if err := db.Close(); err != nil || o.Manifest != ManifestMended {
+		return nil, cmp.Or(err, damage)
 	}
 	o.Manifest = ManifestIgnored
 	rebuilt, err := Open(db.FS, db.Dir, o)

@@ -96,7 +96,7 @@ func loadCurrentManifest(fs fsys.FS, dir string, o Options) (*manifest.State, er
 		return nil, err
 	}
 	if o.Manifest == ManifestMended {
-		return st, st.Complete(fs, dir, o.Rebuild.Families)
+		return st, st.CompleteAsCurrent(fs, dir, o.Rebuild.Families)
 	}
 	return st, nil
 }

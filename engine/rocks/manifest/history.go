@@ -196,6 +196,16 @@ func (s *State) checkTablesExist(fs fsys.FS, dir string) error {
 //
 // An SST that is not live proves nothing by itself: an unfinished flush or compaction leaves one.
 func (s *State) Complete(fs fsys.FS, dir string, families []string) error {
+	return s.complete(fs, dir, families, s.TornTail)
+}
+
+// CompleteAsCurrent is Complete without the last sign, for the MANIFEST that CURRENT names. A full
+// disk or a power cut tears the record of a flush, and the write-ahead log then still has its rows.
+func (s *State) CompleteAsCurrent(fs fsys.FS, dir string, families []string) error {
+	return s.complete(fs, dir, families, false)
+}
+
+func (s *State) complete(fs fsys.FS, dir string, families []string, isTorn bool) error {
 	for _, name := range families {
 		if s.CF(name) == nil {
 			return errs.Corruptf(s.Path, 0, "it has no column family %q: its end is lost", name)
@@ -207,7 +217,7 @@ func (s *State) Complete(fs fsys.FS, dir string, families []string) error {
 		damage = err
 	case err != nil:
 		return err
-	case s.TornTail:
+	case isTorn:
 		damage = errs.Corruptf(s.Path, 0,
 			"it ends in the middle of a record, and tables are not named")
 	default:

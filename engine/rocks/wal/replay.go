@@ -120,6 +120,9 @@ type Report struct {
 	// Problems are the reasons why a writer must refuse. A reader may continue: every record that
 	// RocksDB would recover was emitted.
 	Problems []*Problem
+
+	// SkipsRecords: after a possible loss, the replay has gone on with a later sequence.
+	SkipsRecords bool
 }
 
 // Err returns the first problem, or nil.
@@ -225,6 +228,8 @@ type replayer struct {
 	damage     *Damage    // the damage in damagedLog that did it
 	halted     bool       // a record that no version of RocksDB opens ended the replay
 	missing    uint64     // the first tracked WAL that is missing; 0: none
+	// afterLoss is set from a possible loss to the next replayed batch.
+	afterLoss bool
 	// openDamage is the damage since the last batch; only with Salvage.
 	openDamage []*Damage
 }
@@ -371,6 +376,7 @@ func (p *replayer) replayLog(in *decoder) error {
 // markPossibleLoss sets Report.Intact to the next expected sequence, unless an earlier loss has set
 // it.
 func (p *replayer) markPossibleLoss() {
+	p.afterLoss = true
 	if p.report.Intact == 0 {
 		p.report.Intact = 1
 		if p.nextSeq != noSequence {
@@ -412,6 +418,10 @@ func (p *replayer) replayBatch(in *decoder, b *entry) (stop bool, err error) {
 	if p.stopped {
 		return true, nil
 	}
+	if p.afterLoss && b.seq != p.nextSeq {
+		p.report.SkipsRecords = true
+	}
+	p.afterLoss = false
 	// Note the first batch of this WAL whose sequence goes back.
 	if b.count > 0 && b.seq < p.maxNextSeq && l.Repeat == nil {
 		l.Repeat = &Repeat{Offset: off, Sequence: b.seq, After: p.maxNextSeq - 1}

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
-	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/internal/repair/logrestore"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -90,7 +90,7 @@ func canCatchUp(s *scan.Store) (bool, error) {
 // logsHaveAppliedEntries tells whether each raft log reaches as far as its region had applied. If a
 // log does not, cutting the write-ahead log would delete writes that nothing brings back.
 //
-// So the apply states after the damage count, too; BehindDamage reads them. The result is also
+// So the apply states after the damage count, too; AppliedBehindDamage has them. The result is also
 // false after an error, and if damage may have taken the end of any raft log (LogCut).
 func logsHaveAppliedEntries(s *scan.Store) bool {
 	applied := map[uint64]uint64{}
@@ -100,12 +100,8 @@ func logsHaveAppliedEntries(s *scan.Store) bool {
 		}
 		return nil
 	})
-	walErr := s.DB.CF(scan.CFRaft).BehindDamage(func(k ikey.Key, value []byte) {
-		if kind, id, _, _ := raftstate.ParseLocalKey(k.User); kind == raftstate.KeyApplyState {
-			a, _ := raftstate.ParseRaftApplyState(value) // a deletion has no value
-			applied[id] = a.AppliedIndex
-		}
-	})
+	behind, walErr := s.AppliedBehindDamage()
+	maps.Copy(applied, behind)
 	for id, index := range applied {
 		raft, err := s.RaftStateOf(id)
 		if err != nil {

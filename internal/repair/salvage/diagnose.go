@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -148,6 +149,8 @@ func (h *Plan) checkRaftFiles(threads int) error {
 	})
 	db := s.RaftDB
 	if db == nil {
+		// TiKV does not open a raft-engine that had to be salvaged, even if no entry is lost.
+		h.renewsRaft = h.renewsRaft || s.RaftReport != nil && s.RaftReport.Mode == raftlog.Salvage
 		return nil
 	}
 	damaged, err := db.FindDamage(threads, nil)
