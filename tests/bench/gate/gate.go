@@ -93,7 +93,7 @@ func (s *Sheet) Usage(name string, u Usage) {
 	s.Value(name+": memory", Memory, u.Memory)
 }
 
-// Goal notes a goal for bytes, counts or memory.
+// Goal notes an upper bound for bytes, counts or memory.
 func (s *Sheet) Goal(name string, measured float64, b Bound) {
 	s.goals = append(s.goals, goal{s.shape + ": " + name, measured, b, false})
 }
@@ -109,8 +109,13 @@ func (s *Sheet) TimeGoal(name string, measured float64, b Bound) {
 	s.goals = append(s.goals, goal{s.shape + ": " + name, measured, b, true})
 }
 
-// missKey is the name of the record that says 1 for a goal that is known to be missed.
-func (g goal) missKey() string { return g.name + ": goal missed" }
+// missKey is the name of the record of a goal that is known to be missed.
+func (g goal) missKey() string { return g.name + ": goal missed, in thousandths" }
+
+// isKnownMiss tells whether the records have the miss of a goal, and it has grown by at most 5 %.
+func (g goal) isKnownMiss(r records) bool {
+	return 1000*g.measured <= 1.05*float64(r[g.missKey()])
+}
 
 // judge prints each goal, and what the records say about the values.
 func (s *Sheet) judge(w io.Writer, r records) (failed error) {
@@ -118,7 +123,7 @@ func (s *Sheet) judge(w io.Writer, r records) (failed error) {
 		verdict := "met"
 		if !g.isMet(g.measured) {
 			verdict = "MISSED"
-			if !g.isTime && r[g.missKey()] == 0 {
+			if !g.isTime && !g.isKnownMiss(r) {
 				failed = errors.Join(failed, fmt.Errorf("%s: %.4g, must be %s", g.name, g.measured,
 					g.words))
 			}
@@ -160,7 +165,7 @@ func (s *Sheet) record(r records) {
 	for _, g := range s.goals {
 		delete(r, g.missKey())
 		if !g.isTime && !g.isMet(g.measured) {
-			r[g.missKey()] = 1
+			r[g.missKey()] = int64(1000 * g.measured)
 		}
 	}
 }

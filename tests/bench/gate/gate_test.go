@@ -45,6 +45,7 @@ func TestSheetAgainstItsRecords(t *testing.T) {
 		{func(s *Sheet) { s.TimeGoal("speed", 1, AtLeast(2)) }, "MISSED  shape: speed", false},
 		{func(s *Sheet) { s.TimeGoal("speed", 2, AtLeast(2)) }, "met     shape: speed", false},
 		{func(s *Sheet) { s.Goal("known miss", 2, AtMost(1)) }, "MISSED", false},
+		{func(s *Sheet) { s.Goal("known miss", 2.2, AtMost(1)) }, "must be at most 1", true},
 		{func(s *Sheet) { s.Goal("passes", 1, Below(1)) }, "must be below 1", true},
 		{func(s *Sheet) { s.MemoryGoal("new", 513<<20, 512<<20) }, "513, must be at most", true},
 	} {
@@ -71,7 +72,7 @@ func TestRecordingReplacesOnlyItsValues(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	const want = "a: n\t1\nb: n\t5\nb: n: goal missed\t1\n"
+	const want = "a: n\t1\nb: n\t5\nb: n: goal missed, in thousandths\t5000\n"
 	if got, err := os.ReadFile(file); string(got) != want {
 		t.Errorf("got %q, %v", got, err)
 	}
