@@ -132,6 +132,13 @@ CASES ?=
 rows: ## let MariaDB judge reenter, --revert and the script of diff on generated schemas (mariadb-server; CASES=1-300)
 	TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -v -run '$(value RUN)' ./tests/rowjudge -seeds '$(CASES)' $(ARGS)
 
+# Without ENGINES, it plays 1,000 fixed seeds, or a sample of 100. One seed tells its whole story.
+ENGINES ?=
+.PHONY: engines
+engines: oracle-deps ## let real raft-engine, RocksDB and etcd meet faults, and judge check (Linux on amd64, with namespaces; ENGINES=1-300)
+	TIKV_REPAIR_ORACLE=1 $(TEST) -count=1 -timeout 0 -v ./tests/enginejudge -seeds '$(ENGINES)' \
+		| grep -vE '^(=== | *--- PASS)'
+
 # Packages that ask a judge run whole in "make oracle", and the crash tests in "make crash".
 SAMPLED = go list $$(grep -rlE --include='*_test.go' 'fixtures\.(Sampled?|Takes|Every|Some|Long)\(|testing\.Short\(' * \
 	| xargs -n1 dirname | sort -u | grep -vx $(REAL) | sed 's|^|./|')
@@ -183,10 +190,11 @@ outages: ## let the simulator of tests/faults play outages with several faults (
 
 # With TIKV_REPAIR_SEARCH=1, tests/findings lets each finding pass that harms no row.
 .PHONY: search
-search: ## play new outages and clusters, and list the findings by kind; fails only for a lost or wrong row (TIKV_REPAIR_SEED=N)
+search: ## play new outages, clusters and faults of engines, and list the findings by kind; fails only for a lost or wrong row (TIKV_REPAIR_SEED=N)
 	@export TIKV_REPAIR_SEARCH=1 TIKV_REPAIR_SEED=$${TIKV_REPAIR_SEED:-$$(date +%s)}; \
 	echo "to repeat this search: TIKV_REPAIR_SEED=$$TIKV_REPAIR_SEED make search"; \
-	$(MAKE) --keep-going -j1 clusters outages OUTAGES="$$(.ci/outages $$TIKV_REPAIR_SEED)"
+	$(MAKE) --keep-going -j1 clusters outages engines OUTAGES="$$(.ci/outages $$TIKV_REPAIR_SEED)" \
+		ENGINES=$${TIKV_REPAIR_SEED}000-$${TIKV_REPAIR_SEED}999
 
 .PHONY: crash
 crash: ## cut the power at every write: the crash tests on whole directories

@@ -11,7 +11,9 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    container: golang:1.27-bookworm
+    container:
+      image: golang:1.27-bookworm
+      options: --privileged # the judge of the engines mounts its disks
     timeout-minutes: 60
     env:
       GOTOOLCHAIN: auto # the version in go.mod

@@ -25,7 +25,9 @@ jobs:
           - name: suites
             command: TIKV_REPAIR_SEED=$(date +%s) .ci/nightly suites
     runs-on: ubuntu-latest
-    container: golang:1.27-bookworm
+    container:
+      image: golang:1.27-bookworm
+      options: --privileged # the judge of the engines mounts its disks
     timeout-minutes: 360
     env:
       GOTOOLCHAIN: auto # the version in go.mod

@@ -45,6 +45,8 @@ type disk struct {
 	dir string
 	// progress is a file outside of the disk. The library appends one byte for each finished step.
 	progress string
+	// story has all that has happened, for a person who reads a finding.
+	story strings.Builder
 
 	mu     sync.Mutex
 	rand   *rand.Rand
@@ -70,6 +72,8 @@ func newDisk(t *testing.T, r *rand.Rand) *disk {
 	return d
 }
 
+func (d *disk) tell(words ...any) { fmt.Fprintln(&d.story, words...) }
+
 // stepsDone counts the steps that the library has acknowledged.
 func (d *disk) stepsDone() int {
 	info, err := os.Stat(d.progress)
@@ -91,7 +95,7 @@ func (d *disk) allow(c call) bool {
 		return true
 	}
 	if !d.frozen && d.isDue(c) {
-		d.t.Log(d.fault, "before", c, "in step", d.stepsDone())
+		d.tell(d.fault, "before", c, "in step", d.stepsDone())
 		d.strike()
 	}
 	if !d.frozen && d.cache != nil {
@@ -158,7 +162,7 @@ func (d *disk) suffer(f fault, at aim, l library, script string) int {
 	d.mu.Lock()
 	d.fault, d.aim = f, at
 	if f == powerCut {
-		d.cache = newPageCache(d.t, d.dir, d.rand)
+		d.cache = &pageCache{disk: d, files: map[uint64]*cachedFile{}}
 	}
 	d.mu.Unlock()
 	_, err := l.play(d, d.dir, script)
@@ -170,7 +174,7 @@ func (d *disk) suffer(f fault, at aim, l library, script string) int {
 		d.t.Fatalf("before the fault: %v", err)
 	}
 	done := d.stepsDone()
-	d.t.Log("the library ends with:", err)
+	d.tell("after", done, "steps, the library ends with:", err)
 	switch f {
 	case noBlock, noInode:
 		if d.rand.IntN(2) == 0 {
@@ -195,10 +199,10 @@ func (d *disk) loseFile(matches func(path string) bool) {
 	}))
 	path := paths[d.rand.IntN(len(paths))]
 	if d.rand.IntN(2) == 0 {
-		d.t.Log("deleted:", path)
+		d.tell("deleted:", path)
 		must(d.t, os.Remove(path))
 	} else {
-		d.t.Log("emptied:", path)
+		d.tell("emptied:", path)
 		must(d.t, os.Truncate(path, 0))
 	}
 }

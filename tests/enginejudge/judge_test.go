@@ -21,16 +21,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/tikv-repair/tikv-repair/tests/findings"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	etcdjudge "github.com/tikv-repair/tikv-repair/tests/oracle/etcd"
 	raftjudge "github.com/tikv-repair/tikv-repair/tests/oracle/raftengine"
 	oracle "github.com/tikv-repair/tikv-repair/tests/oracle/rocksdb"
 )
 
-var (
-	seeds  = flag.String("seeds", "", "seeds and ranges of seeds, such as 7,100-199")
-	search = flag.Bool("search", false, "list all findings, but fail only for lost data")
-)
+var seeds = flag.String("seeds", "", "seeds and ranges of seeds, such as 7,100-199")
 
 // TestEngines plays the seeds of -seeds, or fixed ones. It judges the program that TIKV_REPAIR_TOOL
 // names, or that of this checkout.
@@ -52,14 +50,18 @@ func TestEngines(t *testing.T) {
 	}
 	var mu sync.Mutex
 	var results []result
+	found := findings.NewList(t)
 	t.Cleanup(func() { printTally(results) })
 	for _, seed := range chosen {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			r := play(t, tool, seed)
-			losesData := r.outcome == deletedReplica || r.outcome == lostRows
-			if slices.Contains(findings, r.outcome) && (losesData || !*search) {
-				t.Errorf("%s: %s\nreplay: make engines ENGINES=%d", r.outcome, r.why, seed)
+			if harmsRow, isFinding := findingKinds[r.outcome]; isFinding {
+				found.Add(findings.Kind{Name: string(r.outcome), HarmsRow: harmsRow},
+					fmt.Sprintf("%s, %s at %s: %s\n%s", r.library, r.fault, r.moment, r.why, r.story),
+					fmt.Sprint("make engines ENGINES=", seed))
+			} else if len(chosen) == 1 {
+				t.Log(r.story)
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -81,20 +83,11 @@ func parseSeeds(t *testing.T, text string) (all []uint64) {
 	return all
 }
 
-// printTally prints the outcomes and the moments of the faults for each library, and the findings.
+// printTally prints the outcomes and the moments of the faults for each library.
 func printTally(results []result) {
-	slices.SortFunc(results, func(a, b result) int { return cmp.Compare(a.seed, b.seed) })
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	printCounts(w, results, func(r result) string { return string(r.outcome) })
 	printCounts(w, results, func(r result) string { return "at " + r.moment })
-	for _, kind := range findings {
-		for _, r := range results {
-			if r.outcome == kind {
-				fmt.Fprintf(w, "%s\t%d\t%s\t%s at %s\t%.150s\n", kind, r.seed, r.library, r.fault,
-					r.moment, r.why)
-			}
-		}
-	}
 	w.Flush()
 }
 

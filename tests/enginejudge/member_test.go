@@ -81,9 +81,8 @@ func (m *member) stepKinds() []string {
 	return kinds
 }
 
-func (m *member) live(d *disk, f fault, at aim) int {
+func (m *member) live(d *disk, f fault, at aim) {
 	m.done = d.suffer(f, at, etcd{}, script(m.steps, false))
-	return m.done
 }
 
 func (m *member) mayLose(path string) bool {

@@ -11,12 +11,11 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"testing"
 )
 
 // operator types check, pastes its last command, and adds the flags that a refusal names.
 type operator struct {
-	t    *testing.T
+	disk *disk
 	tool string
 	home string
 	// hasVouchedForOthers is set once a repair may leave the regions to the other stores.
@@ -36,10 +35,10 @@ func (o *operator) paste(line string) screen {
 	cmd.Dir, cmd.Env = o.home, append(os.Environ(), "HOME="+o.home)
 	out, err := cmd.CombinedOutput()
 	if _, hasRun := errors.AsType[*exec.ExitError](err); err != nil && !hasRun {
-		o.t.Fatal(err)
+		o.disk.t.Fatal(err)
 	}
 	s := screen{string(out), cmd.ProcessState.ExitCode()}
-	o.t.Logf("$ %s\n%sstatus %d", line, s.text, s.status)
+	o.disk.tell(fmt.Sprintf("$ %s\n%sstatus %d", line, s.text, s.status))
 	return s
 }
 

@@ -4,16 +4,15 @@ package enginejudge
 
 import (
 	"bytes"
+	"fmt"
 	"io"
 	"io/fs"
 	"maps"
 	"math"
-	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
-	"testing"
 )
 
 // pageCache knows which bytes and names of a directory are safe from a power cut. The disk is
@@ -24,9 +23,7 @@ import (
 //   - Names are saved in their order. A sync of a directory saves all of them. A sync of a file
 //     saves them up to the creation of that file.
 type pageCache struct {
-	t    *testing.T
-	dir  string
-	rand *rand.Rand
+	*disk
 	// files has each file that has ever existed, by inode.
 	files map[uint64]*cachedFile
 	// listings are the states of the names that a power cut can leave, oldest first.
@@ -44,10 +41,6 @@ type cachedFile struct {
 }
 
 const pageSize = 4096
-
-func newPageCache(t *testing.T, dir string, r *rand.Rand) *pageCache {
-	return &pageCache{t: t, dir: dir, rand: r, files: map[uint64]*cachedFile{}}
-}
 
 // note takes a call that is about to run.
 func (p *pageCache) note(c call) {
@@ -155,7 +148,7 @@ func (p *pageCache) survivingBytes(path string, f *cachedFile) []byte {
 	if p.rand.IntN(2) == 0 {
 		size = len(now)
 	}
-	p.t.Logf("%s: %d bytes saved, %d written, %d left; changed pages %d, kept %d",
-		filepath.Base(path), len(f.saved), len(now), size, changed, kept)
+	p.tell(fmt.Sprintf("%s: %d bytes saved, %d written, %d left; changed pages %d, kept %d",
+		filepath.Base(path), len(f.saved), len(now), size, changed, kept))
 	return left[:size]
 }

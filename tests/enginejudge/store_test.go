@@ -73,19 +73,18 @@ func (s *store) stepKinds() (kinds []string) {
 	return kinds
 }
 
-func (s *store) live(d *disk, f fault, at aim) (done int) {
+func (s *store) live(d *disk, f fault, at aim) {
 	faulty, other := library(s.data), library(s.log)
 	if s.faultInLog {
 		faulty, other = other, faulty
 	}
-	done = d.suffer(f, at, faulty, script(s.steps, s.faultInLog))
+	done := d.suffer(f, at, faulty, script(s.steps, s.faultInLog))
 	_, err := other.play(d, d.dir, script(s.steps[:done], !s.faultInLog))
 	must(d.t, err)
 	s.acknowledged = map[uint64]uint64{}
 	for _, step := range s.steps[:done] {
 		maps.Copy(s.acknowledged, step.acknowledged)
 	}
-	return done
 }
 
 // script returns the steps of one library. Those of the other one are done at once.

@@ -28,8 +28,8 @@ var libraries = []libraryName{raftEngineName, rocksDBName, etcdName, raftEngineN
 type server interface {
 	// stepKinds has the kind of each step, or "" if the fault must not strike it.
 	stepKinds() []string
-	// live writes the data directory until the fault. It returns the number of finished steps.
-	live(d *disk, f fault, at aim) int
+	// live writes the data directory until the fault.
+	live(d *disk, f fault, at aim)
 	// mayLose tells whether the fault lostFile may take a file.
 	mayLose(path string) bool
 	// open lets the libraries open dir, which they change.
@@ -82,22 +82,24 @@ const (
 	lostRows       outcome = "lost rows"
 )
 
-var findings = []outcome{falseAlarm, missedFault, failedRepair, deletedReplica, lostRows}
+// findingKinds are the outcomes that break the verdict. The value tells whether a row is lost.
+var findingKinds = map[outcome]bool{falseAlarm: false, failedRepair: false, missedFault: true,
+	deletedReplica: true, lostRows: true}
 
-// result is the story of a seed in short.
+// result is what has become of a seed.
 type result struct {
-	seed    uint64
 	library libraryName
 	fault   fault
 	moment  string // what the library was doing
 	outcome outcome
 	why     string
+	story   *strings.Builder
 }
 
 // play lets a library meet the fault of a seed, and judges the program at tool.
 func play(t *testing.T, tool string, seed uint64) result {
 	r := rand.New(rand.NewPCG(seed, 0))
-	res := result{seed: seed, library: libraries[seed%uint64(len(libraries))],
+	res := result{library: libraries[seed%uint64(len(libraries))],
 		fault: []fault{kill, kill, noBlock, noBlock, noInode, powerCut, powerCut, powerCut, powerCut,
 			lostFile}[r.IntN(10)]}
 	var s server
@@ -106,9 +108,10 @@ func play(t *testing.T, tool string, seed uint64) result {
 	} else {
 		s = newStore(r, res.library)
 	}
-	t.Log(s)
 	d, kinds := newDisk(t, r), s.stepKinds()
-	done := s.live(d, res.fault, drawAim(r, kinds, rareFiles[res.library]))
+	res.story = &d.story
+	d.tell(s)
+	s.live(d, res.fault, drawAim(r, kinds, rareFiles[res.library]))
 	res.moment = describeMoment(kinds, d.aimedStep, d.aimedAt)
 	if res.fault == lostFile {
 		d.loseFile(s.mayLose)
@@ -116,8 +119,7 @@ func play(t *testing.T, tool string, seed uint64) result {
 	if keep := os.Getenv("TIKV_REPAIR_KEEP"); keep != "" {
 		must(t, os.CopyFS(filepath.Join(keep, fmt.Sprint(seed)), os.DirFS(d.dir)))
 	}
-	t.Logf("%d of %d steps are acknowledged", done, len(kinds))
-	j := &judge{operator: operator{t: t, tool: tool, home: t.TempDir()}, server: s, disk: d,
+	j := &judge{operator: operator{disk: d, tool: tool, home: t.TempDir()}, server: s,
 		isDamaged: res.fault == lostFile}
 	res.outcome, res.why = j.verdict()
 	return res
@@ -167,7 +169,6 @@ func describeMoment(kinds []string, step int, c call) string {
 type judge struct {
 	operator
 	server
-	disk *disk
 	// isDamaged is set if a file is lost. Nobody can then prove that nothing else is, so an error
 	// is always right, and so is the deletion of a replica.
 	isDamaged bool
@@ -176,7 +177,7 @@ type judge struct {
 func (j *judge) verdict() (_ outcome, why string) {
 	restarted := j.disk.copy()
 	before := j.open(j.disk, restarted)
-	j.t.Logf("the libraries: %+v", before)
+	j.disk.tell("the libraries:", before.refusal, before.losses)
 	checked := j.check(j.disk.dir)
 	switch {
 	case checked.status != 0 && before.isEntire() && !j.isDamaged:
@@ -221,7 +222,7 @@ func (j *judge) repairAll(checked screen, before opened) (_ outcome, why string)
 		checked = j.check(j.disk.dir)
 	}
 	after := j.open(j.disk, j.disk.copy())
-	j.t.Logf("the libraries: %+v", after)
+	j.disk.tell("the libraries:", after.refusal, after.losses)
 	if after.refusal != nil {
 		return failedRepair, after.fault()
 	}
