@@ -154,13 +154,17 @@ func configureCluster(t *testing.T, l layout) *cluster {
 // newServers starts a cluster without rows.
 func newServers(t *testing.T, l layout) *cluster {
 	c := newCluster(t, l)
+	c.startServers(l)
+	return c
+}
+
+func (c *cluster) startServers(l layout) {
 	c.startPD()
 	c.start(c.all()...)
 	c.awaitStores()
 	c.replicate(l.rules)
 	c.movePeers(func(region) []uint64 { return c.ids(l.home...) })
 	c.limits = c.scheduleLimits()
-	return c
 }
 
 // newBank starts a cluster with a bank under load.
