@@ -117,8 +117,8 @@ func (f *finder) addPurged(s *scan.Store) error {
 		return nil
 	}
 	ignored := s.RaftReport.Ignored
-	err := checkLogsAreComplete(s)
-	if err == nil {
+	err := errors.New("the raft log is incomplete")
+	if !s.LogCut() {
 		err = e.EachBeforeGap(func(old raftlog.Store) error { return checkIsOlder(s, old) })
 	}
 	if errs.IsInterrupted(err) {
@@ -138,35 +138,6 @@ func (f *finder) addPurged(s *scan.Store) error {
 			func(name string) bool { return slices.Contains(ignored, f.fs.PathJoin(dir, name)) }))
 	}
 	return err
-}
-
-// checkLogsAreComplete returns an error if a live region misses its raft state, or an entry.
-func checkLogsAreComplete(s *scan.Store) error {
-	for _, r := range s.Regions {
-		if !r.Live() {
-			continue
-		}
-		state, err := s.RaftStateOf(r.ID)
-		if err != nil {
-			return err
-		}
-		violations, err := s.StartCheck(r, state)
-		if err != nil {
-			return err
-		}
-		log, err := measureRegionLog(s, r)
-		if err != nil {
-			return err
-		}
-		d := raftstate.Derive(state, r.Apply)
-		missesEntries := d.Last > d.Truncated.Index && log.Entries < d.Last-d.Truncated.Index
-		if missesEntries || slices.ContainsFunc(violations, func(v raftstate.Violation) bool {
-			return v.Consequence != raftstate.StopsOldLines
-		}) {
-			return fmt.Errorf("the raft log of region %d is incomplete", r.ID)
-		}
-	}
-	return nil
 }
 
 // checkIsOlder returns an error if old has a later raft state than the store, for a replica that is
