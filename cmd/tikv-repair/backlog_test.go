@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/leftovers"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
@@ -156,40 +157,18 @@ func TestSpaceNamesTheLargestLogs(t *testing.T) {
 // leaveGap copies the records of the store into a file after a gap in the numbers, as a rewrite and
 // a large purge do. It leaves out the regions in without.
 func (b *busyStore) leaveGap(without ...uint64) (before []string) {
-	s, err := scan.Open(memfs.New(b.mem), "/data", scan.Options{})
-	b.must(err)
-	defer s.Close()
-	var batch raftlog.Batch
-	for _, r := range s.Regions {
-		if !r.Live() || slices.Contains(without, r.ID) {
-			continue
-		}
-		var entries []raftstate.Entry
-		b.must(s.Raft.Entries(r.ID, 0, 1<<62, func(e raftstate.Entry) error {
-			e.Raw = bytes.Clone(e.Raw)
-			entries = append(entries, e)
-			return nil
-		}))
-		b.must(batch.Entries(r.ID, entries))
-		state, err := s.RaftStateOf(r.ID)
-		b.must(err)
-		b.must(batch.PutState(r.ID, *state))
-	}
-	for _, f := range s.RaftReport.Files {
-		if f.Queue == raftlog.Append {
-			before = append(before, f.Path)
-		}
-	}
-	b.writeFile(b.last.Seq+5, &batch)
-	return before
+	before = b.filesIn("/data/raft-engine", ".raftlog")
+	leftovers.LargePurge(without...).Leave(b.t, memfs.New(b.mem), "/data")
+	return slices.DeleteFunc(before, func(path string) bool { return path == reservedFile })
 }
+
+var reservedFile = raftLogPath(1) + ".reserved"
 
 func TestSpaceOfReservedAndPurgedFiles(t *testing.T) {
 	t.Parallel()
 	b := newBusyStore(t)
-	reserved := raftLogPath(1) + ".reserved"
-	b.must(fsys.WriteFileSync(memfs.New(b.mem), reserved, make([]byte, 3<<20), ""))
-	want := map[diskusage.Kind][]string{diskusage.Reserved: {reserved},
+	b.must(fsys.WriteFileSync(memfs.New(b.mem), reservedFile, make([]byte, 3<<20), ""))
+	want := map[diskusage.Kind][]string{diskusage.Reserved: {reservedFile},
 		diskusage.Purged: b.leaveGap()}
 	got := map[diskusage.Kind][]string{}
 	for _, g := range b.space().Groups {
