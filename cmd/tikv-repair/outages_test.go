@@ -43,6 +43,12 @@ func TestOutagesDuringAMove(t *testing.T) {
 	simulate(t, fmt.Sprint("moving:1-", fixtures.Sample(12, 100)))
 }
 
+// TestOutagesWithLeftovers plays the same outages on stores with the leftovers of their engines.
+func TestOutagesWithLeftovers(t *testing.T) {
+	fixtures.Long(t)
+	simulate(t, fmt.Sprint("leftovers:1-", fixtures.Sample(12, 100)))
+}
+
 // TestFlakyOutages plays the same outages on a disk whose reads can fail.
 func TestFlakyOutages(t *testing.T) {
 	fixtures.Long(t)

@@ -10,6 +10,8 @@
 //	outage.go    up to four faults on any stores; strike.go applies them
 //	shared.go    faults that most replicas have in the same way
 //	raftmove.go  an unfinished move of raft logs to the other engine
+//	leftovers.go files that the engines leave by themselves, and that are no fault
+//	circle.go    no repair ends while check still asks for it
 //	operator.go  a person who types a repair, and then does what the program prints
 //	returns.go   a lost host comes back after the repair
 //	reading.go   a person who only reads rows; ledger.go has tables for the formats of SQL

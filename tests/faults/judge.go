@@ -41,6 +41,7 @@ const (
 	failsLate          findingKind = "the repair fails after it has written"
 	releasedUnverified findingKind = "a failed repair is released"
 	noEnd              findingKind = "the next commands reach no end"
+	circle             findingKind = "check still wants the repair that has ended"
 	unannounced        findingKind = "check has not said that its command refuses"
 	placeholder        findingKind = "a printed command has a placeholder"
 	hostMistaken       findingKind = "a host that answers is taken for lost"

@@ -156,6 +156,7 @@ const (
 	ofOldRows
 	ofIDs
 	ofMoves
+	ofLeftovers
 )
 
 // stream returns the random numbers for one part of the outage of a seed.

@@ -38,8 +38,11 @@ func (p *person) paste() bool {
 		p.cutLinksOfCheck(r)
 		p.letHostComeBack(r)
 	}
+	var beforeRepair screen
 	for len(p.given) > 0 {
 		checked := p.endMoves(p.check())
+		p.judgePastedRepair(beforeRepair, checked)
+		beforeRepair = screen{}
 		if p.excusesMissingID(checked) {
 			return false
 		}
@@ -56,6 +59,7 @@ func (p *person) paste() bool {
 		if !p.runPasted(command, checked) {
 			return false
 		}
+		beforeRepair = checked
 		if p.withTiup && len(p.repairs) == 1 {
 			p.letLostHostReturn(stream(p.seed, ofReturns), command)
 		}
@@ -186,11 +190,9 @@ func (p *person) giveUpMissing(checked screen) {
 	}
 }
 
-var errorName = regexp.MustCompile(`(?m)^(?:error|fatal) ([a-z-]+)`)
-
 // hasAcceptedErrors tells whether check shows only errors that the person has let stay, by --force.
 func (p *person) hasAcceptedErrors(checked screen) bool {
-	found := errorName.FindAllStringSubmatch(checked.stdout, -1)
+	found := errorLine.FindAllStringSubmatch(checked.stdout, -1)
 	return len(found) > 0 && !slices.ContainsFunc(found,
 		func(name []string) bool { return !slices.Contains(p.forced, name[1]) })
 }

@@ -74,11 +74,14 @@ func (l *life) lacksValueAt(t mvcc.TS) bool {
 
 // workQuickly plays both operators, and judges the quick one.
 func (p *person) workQuickly() ending {
-	// Other variants judge the full repair, so its findings do not count here.
+	// Other variants judge the full repair, so its other findings do not count here.
 	full := p.twin()
 	full.quick, full.cutAt = false, 0
 	if len(full.given) == 0 || !full.repairOnce() {
 		return noFullRepair
+	}
+	if full.readsAll() {
+		p.judgeTypedRepair(full)
 	}
 	ofFull := &verdict{person: full, at: cmp.Or(full.toTS, mvcc.MaxTS)}
 	want, err := ofFull.servedRows()

@@ -76,6 +76,9 @@ func play(t testing.TB, o *outage, program Program) (out played) {
 	if worked {
 		p.judgeResult()
 	}
+	if worked && !o.pastes && p.readsAll() {
+		p.judgeTypedRepair(p)
+	}
 	return out
 }
 
@@ -138,6 +141,8 @@ const (
 	shortLog Variant = "shortlog:"
 	// moving is pasting after an unfinished move of raft logs: see raftmove.go.
 	moving Variant = "moving:"
+	// withLeftovers is pasting, with the files that the engines leave: see leftovers.go.
+	withLeftovers Variant = "leftovers:"
 	// flaky: each repair is first planned on a disk whose reads can fail.
 	flaky Variant = "flaky:"
 	// reading: the operator repairs nothing, and reads the rows. See reading.go.
@@ -270,7 +275,7 @@ func ParseSeeds(text string) (s Seeds, err error) {
 	text, s.Hot = strings.CutPrefix(text, hotPrefix)
 	text, s.IDs = strings.CutPrefix(text, idsPrefix)
 	for _, v := range []Variant{pasting, badLinks, serving, weighing, shortLog, flaky, reading,
-		tired, shared, quick, moving} {
+		tired, shared, quick, moving, withLeftovers} {
 		if rest, ok := strings.CutPrefix(text, string(v)); ok {
 			text, s.Variant = rest, v
 			break

@@ -57,6 +57,9 @@ func newSite(t testing.TB, o *outage) *site {
 	s.sound = clone(t, s.mem)
 	s.strike(newRecord)
 	s.readable = clone(t, s.mem)
+	if o.variant == withLeftovers {
+		s.leaveLeftovers(stream(o.seed, ofLeftovers))
+	}
 	s.strike(file)
 	s.strike(volume)
 	if o.variant == moving {

@@ -74,7 +74,7 @@ func (p *person) workTired(r *rand.Rand) ending {
 	started := len(p.findings) == 0 && t.finish()
 	p.findings = slices.DeleteFunc(p.findings, func(f finding) bool {
 		return p.excuses(tiredOperator, !slices.Contains([]findingKind{rowLost, unfitStart,
-			replicasDiffer, dutyForgotten, onlyCopyLost, noEnd}, f.kind))
+			replicasDiffer, dutyForgotten, onlyCopyLost, noEnd, circle}, f.kind))
 	})
 	switch {
 	case !started:
@@ -227,6 +227,7 @@ func (t *tiredPerson) finish() bool {
 			if !t.runPasted(repair, checked) {
 				return false
 			}
+			t.judgePastedRepair(checked, t.check())
 			if repair[0] == "recover" {
 				t.loseRowsFile(t.repairs[len(t.repairs)-1].end)
 				t.restoreAgain(before)
