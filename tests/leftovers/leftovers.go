@@ -12,6 +12,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/wal"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -197,14 +198,18 @@ func (s *store) keepOldEntry() bool {
 // longRecord begins a record of a write-ahead log or a MANIFEST: checksum, length 0x0808, type.
 const longRecord = "\x01\x02\x03\x04\x08\x08\x01"
 
-// tearWAL adds a record of which only the first and the last sector have reached the disk.
+// tearWAL adds a record of which only the last sector has reached the disk, and mostly the first.
 func (s *store) tearWAL() bool {
 	logs := s.DB.Log.Logs
 	if len(logs) == 0 || logs[len(logs)-1].Skipped {
 		return false
 	}
 	path := logs[len(logs)-1].Path
-	s.write(path, slices.Concat(s.read(path), []byte(longRecord), make([]byte, 0x0808-1), []byte{1}))
+	log, rest := s.read(path), append(make([]byte, 0x0808-1), 1)
+	if len(log)%wal.BlockSize+len(longRecord)+len(rest) <= wal.BlockSize {
+		log = append(log, longRecord...)
+	}
+	s.write(path, append(log, rest...))
 	return true
 }
 
