@@ -35,11 +35,14 @@ func (db *DB) replayAsAsked(cfs map[uint32]*CF, o Options) (*wal.Report, error) 
 	// a family has tables from after the hole (Ahead), salvage instead.
 	in := db.replayInput()
 	db.Salvaged = len(in.Ahead(hole.Log)) > 0
+	if !db.Salvaged && !first.Refused() && !first.SkipsRecords {
+		return first, nil // the replay has not continued after the hole
+	}
 	second, err := db.replay(cfs, o.Stop, db.Salvaged, hole)
 	if err != nil {
 		return nil, err
 	}
-	second.Problems = first.Problems // the first replay has read past the hole
+	second.Problems, second.SkipsRecords = first.Problems, true // RocksDB reads past the hole
 	return second, nil
 }
 
