@@ -83,7 +83,11 @@ func (o *operator) repair(dir string, checked screen) (screen, error) {
 	case strings.Contains(line, "--pd-steps"):
 		return o.followPDSteps(dir, o.paste(line))
 	}
-	line += " --yes"
+	return o.insist(line + " --yes")
+}
+
+// insist pastes a command, and adds the flags that its refusals name.
+func (o *operator) insist(line string) (screen, error) {
 	for {
 		s := o.paste(line)
 		if s.status == 0 {

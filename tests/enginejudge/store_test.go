@@ -137,7 +137,7 @@ func (r *replica) lossIn(rows map[rowKey][]byte, logs raftLogs, acknowledged uin
 	_ = state.Unmarshal(logs.states[r.Id])
 	switch {
 	case region.State == raft_serverpb.PeerState_Tombstone:
-		return loss{what: "it is a tombstone"}
+		return tombstone
 	case region.Region == nil:
 		return regionIsGone
 	case apply.TruncatedState == nil:

@@ -49,7 +49,10 @@ type loss struct {
 	shows bool
 }
 
-var regionIsGone = loss{what: "it has no region state", shows: true}
+var (
+	regionIsGone = loss{what: "it has no region state", shows: true}
+	tombstone    = loss{what: "it is a tombstone"}
+)
 
 // fault says what check has to find; "" if nothing.
 func (o opened) fault() string {
@@ -194,6 +197,29 @@ func (j *judge) verdict() (_ outcome, why string) {
 	// Some leftovers outlast a start.
 	if checked := j.check(restarted); checked.status != 0 && !j.isDamaged {
 		return falseAlarm, checked.firstError() + ", after the next start"
+	}
+	if s, isStore := j.server.(*store); isStore && len(s.replicas[0].Peers) > 1 && !j.isDamaged {
+		return j.deleteReplica(s.replicas[0].Id)
+	}
+	return sound, ""
+}
+
+// deleteReplica writes to both halves of a sound store, on top of its leftovers. The libraries must
+// then have all other replicas.
+func (j *judge) deleteReplica(region uint64) (_ outcome, why string) {
+	_, err := j.insist(fmt.Sprint("tikv-repair tombstone --yes --regions ", region, " ", j.disk.dir))
+	if err != nil {
+		return failedRepair, "tombstone: " + err.Error()
+	}
+	checked := j.check(j.disk.dir)
+	after := j.open(j.disk, j.disk.dir)
+	isDeleted := after.losses[region] == tombstone
+	delete(after.losses, region)
+	switch {
+	case !after.isEntire() || !isDeleted:
+		return lostRows, fmt.Sprint("after tombstone: ", after.refusal, after.losses)
+	case checked.status != 0:
+		return falseAlarm, checked.firstError() + ", after tombstone"
 	}
 	return sound, ""
 }
