@@ -18,10 +18,8 @@ import (
 // passesTornEnd is for RocksDB before 6.16. Unlike Replay, it continues with the next WAL after a
 // torn end, and so opens with a hole.
 func (r *Report) MayBeUnsynced(fs fsys.FS, in ReplayInput, passesTornEnd bool) (bool, error) {
-	isOtherKind := func(p *Problem) bool {
-		return !slices.Contains([]ProblemKind{MidCorruption, TailCorruption, DroppedWAL, SilentLoss},
-			p.Kind)
-	}
+	kinds := []ProblemKind{MidCorruption, TailCorruption, DroppedWAL, SilentLoss}
+	isOtherKind := func(p *Problem) bool { return !slices.Contains(kinds, p.Kind) }
 	if r.SkipsRecords || slices.ContainsFunc(r.Problems, isOtherKind) {
 		return false, nil
 	}

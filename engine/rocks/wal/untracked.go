@@ -50,6 +50,11 @@ func (p *replayer) checkUntracked(minLog uint64) {
 	logs := slices.DeleteFunc(slices.Clone(p.report.Logs), func(l *LogReport) bool {
 		return l.Skipped
 	})
+	// RocksDB deletes obsolete WALs in any order, so a kill can leave one before a gap. Without an
+	// exact minLog, it shows by having only records that no column family needs.
+	for !w.Exact && len(logs) > 1 && logs[0].Records > 0 && logs[0].Emitted == 0 {
+		logs = logs[1:]
+	}
 	p.checkNamed(logs, minLog)
 	p.checkEmptied(logs)
 	p.checkOldest(logs, minLog)
