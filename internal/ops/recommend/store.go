@@ -1,6 +1,7 @@
 package recommend
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -166,6 +167,10 @@ func (c *recommender) adviseIfClusterIsDown() hint.Message {
 	}
 	down := hint.Words("if the entire cluster is down, add the directories of PD and of all " +
 		"other stores, and check again")
+	if c.lacksClusterID() && c.looksUnused() {
+		return hint.Join(down, hint.Words("this store has neither an identity nor a region, so no "+
+			"command repairs it. Without other stores, restore a backup"))
+	}
 	if c.lacksClusterID() {
 		return hint.Join(down, adviseIDs)
 	}
@@ -177,6 +182,12 @@ func (c *recommender) adviseIfClusterIsDown() hint.Message {
 	return hint.Say("%s; ONLY if all other stores are permanently lost, "+
 		"rebuild the cluster from this store. recover asks for their ids: %s", down,
 		c.command("recover", flags, c.StoreDirs))
+}
+
+// looksUnused tells whether the repairs take the only store for one that was never bootstrapped.
+func (c *recommender) looksUnused() bool {
+	return c.Stores[0].Counts.Regions == 0 &&
+		(c.mending == nil || errors.Is(c.mending.Err, errs.ErrNotStore))
 }
 
 // adviseIDs is the advice if no directory knows the id of the cluster.
