@@ -118,8 +118,9 @@ func startWatched(cmd *exec.Cmd, allow func(call) bool) error {
 // launch is the other side of startWatched. It installs the filter, sends its descriptor, and
 // becomes the program of its arguments.
 func launch() error {
-	runtime.LockOSThread()                                                       // the filter belongs to a thread
-	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}} // the call's number
+	runtime.LockOSThread() // the filter belongs to a thread
+	// Load the number of the call, and compare it with each of ours.
+	filter := []unix.SockFilter{{Code: unix.BPF_LD | unix.BPF_W | unix.BPF_ABS}}
 	for number := range signatures {
 		filter = append(filter,
 			unix.SockFilter{Code: unix.BPF_JMP | unix.BPF_JEQ, K: uint32(number), Jf: 1},

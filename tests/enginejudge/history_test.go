@@ -51,6 +51,7 @@ type replica struct {
 
 const (
 	storeID, clusterID = 1, 7_000_000_000_000_000_001
+	firstRegion        = 10
 	// A new region has these index and term. Its first leader has the next term.
 	initialIndex, initialTerm = 5, 5
 	firstIndex, term          = initialIndex + 1, initialTerm + 1
@@ -141,7 +142,7 @@ func (h *history) bootstrap(regions, peers int) {
 		marshal(&raft_serverpb.StoreIdent{ClusterId: clusterID, StoreId: storeID})})
 	states := ""
 	for i := range regions {
-		id := uint64(10 * (i + 1))
+		id := uint64(firstRegion * (i + 1))
 		r := &replica{truncated: initialIndex, applied: initialIndex, Region: &metapb.Region{Id: id,
 			RegionEpoch: &metapb.RegionEpoch{ConfVer: uint64(peers), Version: uint64(regions)}}}
 		if i > 0 {
@@ -308,8 +309,8 @@ func (h *history) ingest(r *replica) {
 	r.propose(e, []*raft_cmdpb.Request{{CmdType: raft_cmdpb.CmdType_IngestSST,
 		IngestSst: &raft_cmdpb.IngestSSTRequest{Sst: &import_sstpb.SSTMeta{Uuid: id,
 			CfName: "write", RegionId: r.Id, RegionEpoch: r.RegionEpoch,
-			Range: &import_sstpb.Range{Start: e.rows[0].key[1:], End: e.rows[len(e.rows)-1].key[1:]},
-		}}}})
+			Range: &import_sstpb.Range{Start: e.rows[0].key[1:],
+				End: e.rows[len(e.rows)-1].key[1:]}}}}})
 	h.steps = append(h.steps, step{kind: "append", ofLog: true,
 		acknowledged: map[uint64]uint64{r.Id: r.last()},
 		script: h.log.append(r.Id, r.entries(r.applied, r.last()), r.raftState(r.applied)) +

@@ -30,6 +30,9 @@ import (
 
 var seeds = flag.String("seeds", "", "seeds and ranges of seeds, such as 7,100-199")
 
+// pinned are seeds that have shown a defect, and that the samples may lack.
+const pinned = "631,7000159,7001881,7001974"
+
 // TestEngines plays the seeds of -seeds, or fixed ones. It judges the program that TIKV_REPAIR_TOOL
 // names, or that of this checkout.
 func TestEngines(t *testing.T) {
@@ -39,7 +42,7 @@ func TestEngines(t *testing.T) {
 	const whole, sample = 1000, 100
 	first := fixtures.Offset(whole/sample)*sample + 1
 	chosen := parseSeeds(t, cmp.Or(*seeds,
-		fmt.Sprint(first, "-", first+fixtures.Sample(sample, whole)-1)))
+		fmt.Sprint(pinned, ",", first, "-", first+fixtures.Sample(sample, whole)-1)))
 	tool := os.Getenv("TIKV_REPAIR_TOOL")
 	if tool == "" {
 		tool = filepath.Join(t.TempDir(), "tikv-repair")
@@ -58,7 +61,8 @@ func TestEngines(t *testing.T) {
 			r := play(t, tool, seed)
 			if harmsRow, isFinding := findingKinds[r.outcome]; isFinding {
 				found.Add(findings.Kind{Name: string(r.outcome), HarmsRow: harmsRow},
-					fmt.Sprintf("%s, %s at %s: %s\n%s", r.library, r.fault, r.moment, r.why, r.story),
+					fmt.Sprintf("%s, %s at %s: %s\n%s", r.library, r.fault, r.moment, r.why,
+						r.story),
 					fmt.Sprint("make engines ENGINES=", seed))
 			} else if len(chosen) == 1 {
 				t.Log(r.story)

@@ -66,6 +66,9 @@ func (s screen) commands() (lines []string) {
 	return lines
 }
 
+// ids are the flags for a store that has lost its identity. The operator finds them in a log.
+var ids = fmt.Sprint("--cluster-id ", clusterID, " --store-id ", storeID)
+
 const othersAreWhole = "--other-replicas=whole"
 
 var namedFlag = regexp.MustCompile(`--force=[a-z,-]+|` + othersAreWhole)
@@ -96,8 +99,8 @@ func (o *operator) insist(line string) (screen, error) {
 		}
 		refusal := s.text[max(0, strings.LastIndex(s.text, "error: ")):]
 		flags := namedFlag.FindAllString(refusal, -1)
-		if strings.Contains(refusal, "--cluster-id ID --store-id ID") {
-			flags = append(flags, fmt.Sprint("--cluster-id ", clusterID, " --store-id ", storeID))
+		if strings.Contains(refusal, "--cluster-id ID") {
+			flags = append(flags, ids)
 		}
 		flags = slices.DeleteFunc(flags, func(f string) bool { return strings.Contains(line, f) })
 		if s.status != 1 || len(flags) == 0 {

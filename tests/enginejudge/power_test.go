@@ -139,7 +139,8 @@ func (p *pageCache) survivingBytes(path string, f *cachedFile) []byte {
 	if inOrder := p.rand.IntN(2) == 0; inOrder {
 		kept = changed[:p.rand.IntN(len(changed)+1)]
 	} else {
-		kept = slices.DeleteFunc(slices.Clone(changed), func(int) bool { return p.rand.IntN(3) == 0 })
+		kept = slices.DeleteFunc(slices.Clone(changed),
+			func(int) bool { return p.rand.IntN(3) == 0 })
 	}
 	size := len(f.saved)
 	for _, at := range kept {

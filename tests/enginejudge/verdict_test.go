@@ -45,7 +45,7 @@ type opened struct {
 // loss is what a replica lacks.
 type loss struct {
 	what string
-	// shows is false if the files could also be those of a server that has stopped a little earlier.
+	// shows is false if the files could also be those of a server that has stopped earlier.
 	shows bool
 }
 
@@ -77,6 +77,9 @@ const (
 	repaired outcome = "repaired"
 	// unseen: a lost file has taken only the newest writes, and check has no error.
 	unseen outcome = "unseen"
+	// refused: a lost file has taken the first records of the store, and check says that no command
+	// helps.
+	refused outcome = "refused"
 
 	falseAlarm     outcome = "false alarm"
 	missedFault    outcome = "missed fault"
@@ -103,8 +106,8 @@ type result struct {
 func play(t *testing.T, tool string, seed uint64) result {
 	r := rand.New(rand.NewPCG(seed, 0))
 	res := result{library: libraries[seed%uint64(len(libraries))],
-		fault: []fault{kill, kill, noBlock, noBlock, noInode, powerCut, powerCut, powerCut, powerCut,
-			lostFile}[r.IntN(10)]}
+		fault: []fault{kill, kill, noBlock, noBlock, noInode, powerCut, powerCut, powerCut,
+			powerCut, lostFile}[r.IntN(10)]}
 	var s server
 	if res.library == etcdName {
 		s = newMember(r)
@@ -185,6 +188,9 @@ func (j *judge) verdict() (_ outcome, why string) {
 	switch {
 	case checked.status != 0 && before.isEntire() && !j.isDamaged:
 		return falseAlarm, checked.firstError()
+	case checked.status != 0 && strings.Contains(checked.text, "no command repairs it") &&
+		j.isDamaged && before.losses[firstRegion] == regionIsGone:
+		return refused, ""
 	case checked.status != 0:
 		return j.repairAll(checked, before)
 	case before.fault() != "":
@@ -199,7 +205,7 @@ func (j *judge) verdict() (_ outcome, why string) {
 		return falseAlarm, checked.firstError() + ", after the next start"
 	}
 	if s, isStore := j.server.(*store); isStore && len(s.replicas[0].Peers) > 1 && !j.isDamaged {
-		return j.deleteReplica(s.replicas[0].Id)
+		return j.deleteReplica(firstRegion)
 	}
 	return sound, ""
 }
@@ -207,8 +213,8 @@ func (j *judge) verdict() (_ outcome, why string) {
 // deleteReplica writes to both halves of a sound store, on top of its leftovers. The libraries must
 // then have all other replicas.
 func (j *judge) deleteReplica(region uint64) (_ outcome, why string) {
-	_, err := j.insist(fmt.Sprint("tikv-repair tombstone --yes --regions ", region, " ", j.disk.dir))
-	if err != nil {
+	line := fmt.Sprint("tikv-repair tombstone --yes --regions ", region, " ", j.disk.dir)
+	if _, err := j.insist(line); err != nil {
 		return failedRepair, "tombstone: " + err.Error()
 	}
 	checked := j.check(j.disk.dir)
