@@ -187,7 +187,7 @@ type Store struct {
 	entryDamageMu sync.Mutex
 	// entryDamage has the unreadable raft log entries that readers have passed to Met.
 	entryDamage []*problem.RaftLogDamage
-	// lacksDroppedLog is set if raft-engine drops parts of its files, and a replica misses something.
+	// lacksDroppedLog is set if raft-engine drops parts of files, and a replica misses records.
 	lacksDroppedLog bool
 	// addedDamage has the problems that were passed to Lacks. Damage includes them.
 	addedDamage []problem.Problem

@@ -2,8 +2,10 @@ package main
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -89,5 +91,13 @@ func TestHoleInARaftLog(t *testing.T) {
 		if _, got, err := raftmoves.Log(memfs.New(w.mem), "/store0"); err != nil || got != want {
 			t.Errorf("%s has changed the raft logs: %v", repair, err)
 		}
+	}
+}
+
+// cut-tail refuses a store with damaged files, so the refusal of mend must name its own flag.
+func TestLostIngestNamesAFlag(t *testing.T) {
+	advice := problem.Advice(new(problem.IngestFile)).String()
+	if !strings.Contains(advice, "--force=ingest-file") {
+		t.Error(advice)
 	}
 }

@@ -160,7 +160,8 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	if err == nil && res.State == commit.StateUnchanged {
-		err = a.JudgeQuickly(ctx, []string{dir}).RefuseNothingToDo(agent.CommandMend, nil, po.Forced)
+		checked := a.JudgeQuickly(ctx, []string{dir})
+		err = checked.RefuseNothingToDo(agent.CommandMend, nil, po.Forced)
 	}
 	addLossSummary(res, nil, po.Forced)
 	return printOutcome(a, res, err,

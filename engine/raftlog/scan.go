@@ -187,7 +187,7 @@ type fileScan struct {
 	lastBatch int64 // offset of that batch
 	batches   int   // number of good batches
 	bad       error // why the bytes at valid do not decode; nil at a clean end of the file
-	// tornEnd is the end of the final batch, if that was dropped because its entries block is broken.
+	// tornEnd is the end of the final batch, if that was dropped for its broken entries block.
 	tornEnd int64
 }
 

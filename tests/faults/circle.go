@@ -15,7 +15,7 @@ var errorLine = regexp.MustCompile(`(?m)^(?:error|fatal) ([a-z-]+).*`)
 // openErrors returns the errors of a check that prints a repair, unless the person has accepted
 // them.
 func (p *person) openErrors(checked screen) (lines []string) {
-	isRepair := func(command []string) bool { return command[0] == "recover" || command[0] == "mend" }
+	isRepair := func(words []string) bool { return words[0] == "recover" || words[0] == "mend" }
 	if !slices.ContainsFunc(checked.commands(), isRepair) {
 		return nil
 	}

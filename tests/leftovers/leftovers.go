@@ -1,6 +1,6 @@
 // Package leftovers gives a stopped store the odd files that its engines leave by themselves. TiKV
-// starts with each of them, and has lost nothing. tests/enginejudge lets the real engines write such
-// files; these are for the quick tests, and for the simulator of outages.
+// starts with each of them, and has lost nothing. tests/enginejudge lets the real engines write
+// such files; these are for the quick tests, and for the simulator of outages.
 package leftovers
 
 import (
