@@ -62,12 +62,13 @@ func TestAllDisksRunFull(t *testing.T) {
 
 var printedLine = regexp.MustCompile(`(?m)tikv-repair (\w+.*)$`)
 
-// pasteReaders types the commands of a screen, and demands that none of them is a repair.
+// pasteReaders types the commands of a screen, and demands that none of them is a repair. The
+// caller types the next check, when the disks have room.
 func (c *cluster) pasteReaders(screen string) {
 	for _, line := range printedLine.FindAllStringSubmatch(screen, -1) {
 		if args := strings.Fields(line[1]); args[0] == "inspect" {
 			c.run(0, args...)
-		} else {
+		} else if args[0] != "check" {
 			c.Errorf("check prints %s", line[0])
 		}
 	}
