@@ -126,6 +126,8 @@ type Journal struct {
 	// Discarded is true once Reduce has begun to delete the undo files. On disk, such an edit has
 	// the state Discarding instead of Done, so that no release tries to undo it.
 	Discarded bool `json:"discarded,omitempty"`
+	// Freed is true once FreeHeld has deleted files.
+	Freed bool `json:"freed,omitempty"`
 	// Ended keeps the result of Tx.Ended in a record.
 	Ended string `json:"ended,omitempty"`
 }
@@ -136,6 +138,7 @@ type Saved struct {
 	UndoPath string `json:"backup"`
 	Copied   bool   `json:"copied,omitempty"` // a hard link was not possible
 	Bytes    int64  `json:"bytes"`
+	Held     bool   `json:"held,omitempty"` // see Tx.Hold
 }
 
 func (t *Tx) saveJournal() error {
