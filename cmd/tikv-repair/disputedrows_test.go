@@ -179,8 +179,8 @@ func losePreviousVersion(t *testing.T, kind byte) {
 			t.Fatal(err)
 		}
 	}
-	s.run(2, "deleted-rows -o /late.jsonl", s.dirs...)
-	if late := s.file("/late.jsonl"); len(linesWith(late, `"before_unreadable":true`)) != 1 {
+	s.run(0, "deleted-rows -o /late.jsonl", s.dirs...)
+	if late := s.file("/late.jsonl"); !bytes.Equal(late, early) {
 		t.Errorf("%s", late)
 	}
 }

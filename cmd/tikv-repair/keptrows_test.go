@@ -93,10 +93,16 @@ func TestRewindCopiesNoLongValues(t *testing.T) {
 		s.addVersions(5, s.afterEnd(), rows, 0, 1, size)
 		start := fixtures.Clone(t, s.mem)
 
-		// The disk has no room for a copy.
-		out := strings.Join(strings.Fields(onSmallDisk(t, s.mem, deletedBytes/2, reset+" /data")),
+		var said bytes.Buffer
+		env := memEnv(s.mem, &said, &said)
+		env.FS = smallDisk{env.FS, deletedBytes}
+		if newApp(env).Run(t.Context(), strings.Fields(reset+" /data")) != 8 {
+			t.Error("the disk cannot bear the links:", &said)
+		}
+		contains(t, said.String(), "can hold 6", "nothing was written", "--deleted-rows FILE")
+		out := strings.Join(strings.Fields(onSmallDisk(t, s.mem, 3*deletedBytes, reset+" /data")),
 			" ")
-		contains(t, out, "hold 33.", "MiB more until discard", "changes more than 64")
+		contains(t, out, "hold up to 6", "files of more than 64")
 		if n := s.keptBytes(); n > deletedBytes/100 || len(s.listRowsFiles()) > 0 {
 			t.Errorf("%s: it has kept %d bytes, and saved %v", name, n, s.listRowsFiles())
 		}
@@ -172,7 +178,7 @@ func TestLinkedValuesOutlastTheirFiles(t *testing.T) {
 		if err != nil || len(got) == 0 || !maps.Equal(got, copied) {
 			t.Errorf("%v: %d of %d values: %v", c, len(got), len(copied), err)
 		}
-		if !slices.Contains(replaced, c.linked) || !strings.Contains(out, "until discard") ||
+		if !slices.Contains(replaced, c.linked) || !strings.Contains(out, "hold up to") ||
 			s.keptBytes() > copiedBytes/4 {
 			t.Errorf("%v: it has kept %d bytes, not %d:\n%s", c, s.keptBytes(), copiedBytes, out)
 		}

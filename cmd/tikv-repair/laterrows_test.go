@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"path"
-	"reflect"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,7 +18,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
-	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -136,14 +134,13 @@ func (s *site) deleteReplacedLogs() {
 func largeRewind(t *testing.T) *site {
 	defer limits.Shrink(1)()
 	s, reset := smallRewind(t, "single-levels")
-	s.addVersions(6, 10, 5, 0, 1, 300) // the rewind saves neither of these SSTs
+	s.addVersions(6, 10, 5, 0, 1, 300) // the rewind does not replace this SST
 	s.addVersions(5, s.afterEnd(), 5, 0, 1, 300)
 	s.run(0, reset+" --yes --deleted-rows /now.jsonl", s.dirs...)
 	return s
 }
 
-// After GC, a previous version is either the true one, or is marked as unreadable.
-func TestLaterFileGuessesNoPreviousVersion(t *testing.T) {
+func TestLaterFileOutlastsGC(t *testing.T) {
 	s := largeRewind(t)
 	fs, want := memfs.New(s.mem), s.readRowsFile("/now.jsonl")
 	// Each changed row has lost its version at T, and shows an older one beside a new one.
@@ -162,20 +159,26 @@ func TestLaterFileGuessesNoPreviousVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r := s.saveLater(2, s.dirs...)
-	got, marked := s.readRowsFile(r.File), int64(0)
-	lines := bytes.Split(s.file(r.File), []byte("\n"))
-	for i, v := range got {
-		if bytes.Contains(lines[i], []byte(`"before_unreadable":true`)) {
-			marked, want[i].BeforeValue = marked+1, nil
-		}
-		if !reflect.DeepEqual(v, want[i]) {
-			t.Fatalf("%+v, want %+v", v, want[i])
-		}
-	}
-	if len(got) != len(want) || marked == 0 || marked != r.UnprovenRows ||
-		!slices.Equal(r.Doubts, []string{deletedrows.MaybeCollected, deletedrows.Unreadable}) {
-		t.Errorf("%d of %d lines, %d marked: %+v", len(got), len(want), marked, r)
+	s.demandSameFile(s.saveLater(0, s.dirs...).File, "/now.jsonl")
+}
+
+// A second rewind deletes the previous versions of the first one's rows from the store.
+func TestLaterFileOutlastsAnEarlierT(t *testing.T) {
+	s := largeRewind(t)
+	s.run(0, "reset --yes --safe-point 1 --to-ts 5 --force=nothing-left --deleted-rows /second.jsonl",
+		s.dirs...)
+	s.check(s.mem.Rename("/now.jsonl", "/first.jsonl"))
+	s.demandSameFile(s.saveLater(0, s.dirs...).File, "/first.jsonl")
+}
+
+func TestDiscardRefusesUnreadableUndoFiles(t *testing.T) {
+	whole := largeRewind(t)
+	undoDir := "/data/tikv-repair/" + must(whole.mem.List("/data/tikv-repair"))[0]
+	for _, name := range []string{"/plan.json", "/journal.json"} {
+		s := whole.clone(t)
+		s.replaceFile(undoDir+name, s.file(undoDir + name)[:100])
+		s.demandUnsaved("their plan or journal is unreadable", s.dirs...)
+		s.run(0, "discard --yes --force=rows-not-saved", s.dirs...)
 	}
 }
 

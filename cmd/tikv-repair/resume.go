@@ -131,6 +131,7 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		return datadir.AskResults.Of(cmd.Context(), a.At(at[0]), agent.PlanFile{Plan: p.Header()})
 	}
 	o.Gate, o.SaveRows = a.newGate(*listFlag(cmd, "force")), a.saveRowsInService
+	o.FreeLinks = a.freeLinksInService
 	o.Preview = func(steps []restart.Step) { a.ShowDoc(render.ResumePreview(steps)) }
 	o.Confirm = func() (bool, error) {
 		return a.Ask("Do these steps for the PD at "+o.URL+"?", yes)
@@ -159,21 +160,34 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 		func(r *resume.Result) *term.Doc { return render.ResumeEnd(r, status) })
 }
 
-// saveRowsInService implements resume.Options.SaveRows. It connects anew, because the links may
-// have been idle for hours, or lead to helper pods that are gone.
+// reconnect comes before resume asks the running stores. The connections may have been idle for
+// hours, or lead to helper pods that are gone.
+func (a *app) reconnect(ctx context.Context) error {
+	if err := a.Disconnect(); err != nil || a.deployed == nil {
+		return err
+	}
+	if d, ok := a.deployed.Deployment.(deploy.Refresher); ok {
+		return d.Refresh(ctx)
+	}
+	return nil
+}
+
+// saveRowsInService implements resume.Options.SaveRows.
 func (a *app) saveRowsInService(ctx context.Context, dirs []string,
 	o saverows.Options) (*saverows.Result, error) {
-	err := a.Disconnect()
-	if a.deployed != nil && err == nil {
-		if d, ok := a.deployed.Deployment.(deploy.Refresher); ok {
-			err = d.Refresh(ctx)
-		}
-	}
-	if err != nil {
+	if err := a.reconnect(ctx); err != nil {
 		return nil, err
 	}
 	defer a.Track(nil)
 	return a.SaveRows(ctx, dirs, o)
+}
+
+// freeLinksInService implements resume.Options.FreeLinks.
+func (a *app) freeLinksInService(ctx context.Context, dirs []string) (int64, error) {
+	if err := a.reconnect(ctx); err != nil {
+		return 0, err
+	}
+	return a.FreeLinks(ctx, dirs)
 }
 
 // newGate returns the check before the start of stores. forced are the values of --force.

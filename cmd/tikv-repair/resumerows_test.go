@@ -3,8 +3,6 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
-	"os/exec"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,7 +19,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/many"
@@ -29,7 +26,7 @@ import (
 )
 
 // owing is a cluster whose rewind has written no file, beside a PD. When TiKV starts, applications
-// overwrite all rows of the file, and an hour later GC goes as far as PD allows.
+// overwrite all rows of the file, and GC runs an hour later.
 type owing struct {
 	*site
 	pd  *fakepd.PD
@@ -48,7 +45,7 @@ func newOwing(t *testing.T, fixture, flags string) *owing {
 	if fixtures.IsEncrypted(fixture) {
 		o.dirs = append(o.dirs, "--master-key-file=/master.key")
 	} else {
-		for _, s := range []*site{asked, o.site} { // only the store keeps these previous versions
+		for _, s := range []*site{asked, o.site} { // the rewind replaces only the second SST
 			s.addVersions(6, 10, 5, 0, 1, 300)
 			s.addVersions(5, s.afterEnd(), 5, 0, 1, 300)
 		}
@@ -94,22 +91,11 @@ func (o *owing) want(status int, line string, texts ...string) string {
 	return out.String()
 }
 
-// wantHold fails unless PD has only the safe point at T, for a day. It returns the deadline.
-func (o *owing) wantHold() string {
+// wantLinks fails unless the undo files hold files of the store, or have freed them.
+func (o *owing) wantLinks(want bool) {
 	o.Helper()
-	all := o.pd.Services()
-	if len(all) != 1 || mvcc.TS(all[0].TS) != o.to ||
-		time.Unix(all[0].Expires, 0).Sub(o.now).Round(time.Hour) < 24*time.Hour ||
-		time.Unix(all[0].Expires, 0).Sub(o.now).Round(time.Hour) > 25*time.Hour {
-		o.Fatalf("PD has %+v, want %d for a day after %s", all, o.to, o.now)
-	}
-	return time.Unix(all[0].Expires, 0).UTC().Format(time.RFC3339)
-}
-
-func (o *owing) wantNoHold() {
-	o.Helper()
-	if all := o.pd.Services(); len(all) > 0 {
-		o.Fatalf("PD has %+v", all)
+	if out := o.want(0, "status --json"); strings.Contains(out, `"held_bytes"`) != want {
+		o.Fatalf("links: want %t\n%s", want, out)
 	}
 }
 
@@ -142,35 +128,31 @@ func (o *owing) refuseOnce(text string) {
 	}
 }
 
-func TestResumeSavesTheRowsWhileGCWaits(t *testing.T) {
+func TestResumeSavesTheRowsAfterGC(t *testing.T) {
 	o := newOwing(t, "single-levels", "")
 	o.want(0, "resume --dry-run", "Save the deleted rows")
-	o.wantNoHold()
-	hasWaited := false
+	o.wantLinks(true)
+	saved := "/data/tikv-repair/" + must(o.mem.List("/data/tikv-repair"))[0] + "/files/db"
+	linked, hasWaited := len(must(o.mem.List(saved))), false
 	o.pd.Changed = func(request string) bool {
 		if strings.Contains(request, addReplicas) {
 			hasWaited = true
-			if len(o.listRowsFiles()) != 1 || len(o.pd.Services()) > 0 {
+			if len(o.listRowsFiles()) != 1 || len(must(o.mem.List(saved))) == linked {
 				t.Error("the wait for the replicas comes first")
 			}
 		}
 		return true
 	}
-	out := o.want(0, "resume", "GC waits", "are saved in "+o.usualFile(),
+	out := o.want(0, "resume", "are saved in "+o.usualFile(), "no longer hold",
 		"need from "+o.usualFile())
 	if _, left, _ := strings.Cut(out, "Left for you"); !hasWaited ||
 		strings.Contains(left, "tikv-repair deleted-rows") {
 		t.Error(out)
 	}
 	o.wantFile(o.usualFile())
+	o.wantLinks(false)
+	o.want(12, "deleted-rows -o /again.jsonl", "resume has freed")
 	o.want(0, "discard --yes")
-}
-
-// This shows that the other tests would notice a GC that does not wait.
-func TestGCDeletesThePreviousVersionsWithoutResume(t *testing.T) {
-	o := newOwing(t, "single-levels", "")
-	o.pd.Started()
-	o.want(2, "deleted-rows", "before_unreadable")
 }
 
 func TestResumeNamesTheFileThatItHasWritten(t *testing.T) {
@@ -183,73 +165,39 @@ func TestResumeNamesTheFileThatItHasWritten(t *testing.T) {
 	o.wantFile(other)
 }
 
-func TestGCWaitsIfResumeCannotSave(t *testing.T) {
-	for _, ending := range []string{"deleted-rows", "discard --yes --force=rows-not-saved"} {
-		for _, way := range []string{"the state of resume", "the running store"} {
-			t.Run(ending+" by "+way, func(t *testing.T) {
-				o := newOwing(t, "single-levels", "")
-				o.fillDisk()
-				out := o.want(0, "resume", "no space left", "all regions have a leader")
-				deadline := o.wantHold()
-				inOrder(t, out, "Left for you", "$ tikv-repair deleted-rows /data", deadline)
-				o.inject = nil
-				if way == "the running store" {
-					o.inUse = o.dirs
-					serving{site: o.site}.recordPD(&gcPD{Server: o.pd.Server}, "")
-					if err := o.mem.RemoveAll("/cache"); err != nil {
-						t.Fatal(err)
-					}
-				}
-				o.want(0, "status", "GC waits until "+deadline)
-				o.want(0, "status --json", `"gc_waits_until": "`+deadline)
-				o.want(1, "discard --yes", "rows-not-saved")
-				o.wantHold()
-				if ending == "deleted-rows" && o.inUse == nil {
-					o.inUse = o.dirs // only a running store tells the safe point
-					serving{site: o.site}.recordPD(&gcPD{Server: o.pd.Server}, "")
-				}
-				o.want(0, ending, "GC no longer waits")
-				o.wantNoHold()
-				if ending == "deleted-rows" {
-					o.wantFile(o.usualFile())
-				}
-			})
-		}
-	}
-}
-
-func TestStatusNamesNoDeadlineThatHasPassed(t *testing.T) {
+func TestLinksStayIfResumeCannotSave(t *testing.T) {
 	o := newOwing(t, "single-levels", "")
 	o.fillDisk()
-	o.want(0, "resume")
-	o.now = o.now.Add(26 * time.Hour)
-	o.want(0, "status", "GC is not known to wait")
+	out := o.want(0, "resume", "no space left", "all regions have a leader")
+	inOrder(t, out, "Left for you", "$ tikv-repair deleted-rows /data", "more disk space")
+	o.inject, o.inUse = nil, o.dirs
+	o.wantLinks(true)
+	o.want(1, "discard --yes", "rows-not-saved")
+	o.want(0, "deleted-rows")
+	o.wantFile(o.usualFile())
 }
 
 func TestResumeWritesNoRowsOfEncryptedStores(t *testing.T) {
 	o := newOwing(t, "single-encrypted", "")
 	o.want(0, "resume", "the stores are encrypted", "$ tikv-repair deleted-rows")
-	o.wantHold()
 	if len(o.listRowsFiles()) > 0 {
 		t.Fatal(o.listRowsFiles())
 	}
 	o.want(0, "deleted-rows")
-	o.wantNoHold()
 	o.wantFile(o.usualFile())
 }
 
-func TestResumeHoldsNothingIfNoFileIsOwed(t *testing.T) {
+func TestResumeFreesTheLinksIfNoFileIsOwed(t *testing.T) {
 	for _, flags := range []string{"--deleted-rows none", "--deleted-rows /asked.jsonl", ""} {
 		o := newOwing(t, "single-levels", flags)
 		if flags == "" {
 			o.want(0, "deleted-rows")
 		}
 		files := o.listRowsFiles()
-		if out := o.want(0, "resume"); strings.Contains(out, "GC waits") ||
-			len(o.listRowsFiles()) != len(files) {
+		if out := o.want(0, "resume"); len(o.listRowsFiles()) != len(files) {
 			t.Errorf("%s: %s", flags, out)
 		}
-		o.wantNoHold()
+		o.wantLinks(false)
 	}
 }
 
@@ -262,34 +210,15 @@ func TestResumeWritesALostFileAgain(t *testing.T) {
 	o.wantFile(o.usualFile())
 }
 
-func TestContinuedResumeRenewsTheHold(t *testing.T) {
+func TestContinuedResumeSavesTheRows(t *testing.T) {
 	o := newOwing(t, "single-levels", "")
 	o.refuseOnce("schedule-limit")
 	o.want(3, "resume")
-	o.wantHold()
+	o.wantLinks(true)
 	o.now = o.now.Add(48 * time.Hour)
 	o.want(0, "resume", "continuing")
-	o.wantNoHold()
+	o.wantLinks(false)
 	o.wantFile(o.usualFile())
-}
-
-func TestUndoEndsTheHold(t *testing.T) {
-	o := newOwing(t, "single-levels", "")
-	o.refuseOnce("schedule-limit")
-	o.want(3, "resume")
-	o.want(0, "undo --yes --until check")
-	o.wantHold()
-	o.want(0, "undo --yes")
-	o.wantNoHold()
-}
-
-// If a rewind was forced below the GC safe point, the hold must not take that point back.
-func TestHoldIsNotBelowTheSafePoint(t *testing.T) {
-	o := newOwing(t, "single-levels", "")
-	o.to = o.pd.RunGC(o.now)
-	o.refuseOnce("schedule-limit")
-	o.want(3, "resume")
-	o.wantHold()
 }
 
 // Release a68439cb has left the file to people, after the wait for the replicas.
@@ -316,18 +245,17 @@ func TestResumeOfAReleaseSavesTheRows(t *testing.T) {
 		if stopsAt == addReplicas {
 			o.inUse = o.dirs
 		}
-		out := o.want(0, "resume --state /state", "continuing", "GC waits")
+		out := o.want(0, "resume --state /state", "continuing")
 		if strings.Contains(out, "the old command") {
 			t.Error(out)
 		}
-		o.wantNoHold()
 		o.wantFile(o.usualFile())
 	}
 }
 
 type object = map[string]any
 
-func TestResumeByPlanHoldsGC(t *testing.T) {
+func TestResumeByPlanSavesTheRows(t *testing.T) {
 	for _, hasDirs := range []bool{true, false} {
 		o := newOwing(t, "single-levels", "")
 		dirs, planFile := o.dirs, "/data/tikv-repair/"+must(o.mem.List("/data/tikv-repair"))[0]
@@ -340,14 +268,11 @@ func TestResumeByPlanHoldsGC(t *testing.T) {
 			})
 			planFile = ""
 		}
-		o.want(0, "resume --plan "+planFile+"/plan.json", "GC waits")
+		o.want(0, "resume --plan "+planFile+"/plan.json")
 		if !hasDirs {
-			o.wantHold()
 			o.inUse = dirs
-			serving{site: o.site}.recordPD(&gcPD{Server: o.pd.Server}, "")
 			o.want(0, "deleted-rows")
 		}
-		o.wantNoHold()
 		o.wantFile(o.usualFile())
 	}
 }
@@ -369,8 +294,8 @@ func TestLaterRepairOfAnotherRegionSpoilsNoRow(t *testing.T) {
 	s.demandSameFile("/later.jsonl", "/now.jsonl")
 }
 
-// The steps for people have a command that sets the same point, and name no directory of PD.
-func TestPrintedStepsHoldGC(t *testing.T) {
+// The steps for people name no directory of PD.
+func TestPrintedStepsSaveTheRows(t *testing.T) {
 	s := newSite(t, "tidb-torn-in-job")
 	s.run(0, partialShop+" --dry-run -o /plan.json", s.dirs...)
 	s.run(0, "apply --yes --plan /plan.json", s.dirs...)
@@ -379,7 +304,7 @@ func TestPrintedStepsHoldGC(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &printed); err != nil {
 		t.Fatal(err)
 	}
-	inOrder(t, out, `"hold-gc"`, `"start"`, `"start-clients"`, `"save-rows"`, `"complete"`)
+	inOrder(t, out, `"start"`, `"start-clients"`, `"save-rows"`, `"complete"`)
 	commandOf := func(kind restart.Kind) string {
 		return printed.Steps[slices.IndexFunc(printed.Steps,
 			func(s restart.Step) bool { return s.Kind == kind })].Commands[0]
@@ -387,23 +312,6 @@ func TestPrintedStepsHoldGC(t *testing.T) {
 	if got := commandOf(restart.KindSaveRows); got != "tikv-repair deleted-rows "+
 		strings.Join(s.dirs, " ") {
 		t.Error(got)
-	}
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip(err)
-	}
-	store := must(scan.Open(memfs.New(s.mem), s.dirs[0], scan.Options{}))
-	defer store.Close()
-	pd := fakepd.New(store.Ident.ClusterID, time.Now())
-	defer pd.Close()
-	line := regexp.MustCompile(`\S*/v3/kv/put\S*`).ReplaceAllString(commandOf(restart.KindHoldGC),
-		"--noproxy '*' "+pd.URL+"/v3/kv/put")
-	if said, err := exec.Command("sh", "-c", line).CombinedOutput(); err != nil {
-		t.Fatalf("%s: %v: %s", line, err, said)
-	}
-	held, later := pd.RunGC(time.Now().Add(23*time.Hour)), pd.RunGC(time.Now().Add(25*time.Hour))
-	if all := pd.Services(); len(all) != 1 || uint64(held) != all[0].TS || later <= held ||
-		!strings.Contains(out, fmt.Sprintf(`"to_ts": "%d"`, all[0].TS)) {
-		t.Errorf("%s: %+v", line, all)
 	}
 }
 
@@ -425,8 +333,8 @@ func TestTiupResumeSavesTheRows(t *testing.T) {
 		ids := must(p.far.List("/store0/tikv-repair"))
 		kept := "/store0/tikv-repair/" + slices.Max(ids) + "/deleted-rows"
 		pd.Started = func() {
-			if len(pd.Services()) != 1 || strings.Contains(p.ran(), "restart") {
-				t.Errorf("at the start of TiKV, PD has %+v:\n%s", pd.Services(), p.ran())
+			if strings.Contains(p.ran(), "restart") {
+				t.Error("before the start of TiKV:", p.ran())
 			}
 			if fails {
 				rename(p.far, kept, "/aside")
@@ -434,15 +342,14 @@ func TestTiupResumeSavesTheRows(t *testing.T) {
 		}
 		out, _ := p.want(0, "resume")
 		if fails {
-			inOrder(t, out, "Left for you", "deleted-rows --tiup prod", "GC waits only until")
+			inOrder(t, out, "Left for you", "deleted-rows --tiup prod")
 			rename(p.far, "/aside", kept)
 			p.runUnits()
-			p.want(0, "status", "GC waits until")
-			out, _ = p.want(0, "deleted-rows", "GC no longer waits")
+			out, _ = p.want(0, "deleted-rows")
 		}
 		file := regexp.MustCompile(`are saved in (\S+)`).FindStringSubmatch(out)
-		if file == nil || len(pd.Services()) > 0 || !bytes.Equal(control.file(file[1]), want) {
-			t.Errorf("PD has %+v:\n%s", pd.Services(), out)
+		if file == nil || !bytes.Equal(control.file(file[1]), want) {
+			t.Error(out)
 		}
 	}
 }

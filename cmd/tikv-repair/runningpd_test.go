@@ -2,10 +2,8 @@ package main
 
 import (
 	"encoding/binary"
-	"encoding/hex"
 	"encoding/json"
 	"encoding/pem"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -19,7 +17,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
-	"github.com/tikv-repair/tikv-repair/tests/many"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
@@ -239,27 +236,4 @@ func TestReadersAskPDWithTheCertificatesOfTheStore(t *testing.T) {
 	defer pd.Close()
 	s.recordPD(pd, "")
 	s.want(2, "tables --at "+earlyMistakes, "before-safe-point")
-}
-
-// GC may have deleted the previous version of an overwritten row, unless PD rules that out.
-func TestDeletedRowsAsksTheRunningPD(t *testing.T) {
-	pd, s := newGCPD(t), serving{largeRewind(t), []string{"/data"}}
-	fs := memfs.New(s.mem)
-	var newer []report.Record
-	for _, v := range s.readRowsFile("/now.jsonl") {
-		commit := mvcc.TS(s.facts.End) + 1<<30
-		newer = append(newer, writeRecord(must(hex.DecodeString(v.Key)), mvcc.WriteDelete, commit-1,
-			commit))
-	}
-	if err := errors.Join(many.Put(fs, "/data", newer...), many.Start(fs, "/data")); err != nil {
-		t.Fatal(err)
-	}
-	store := must(scan.Open(fs, "/data", scan.Options{}))
-	pd.cluster.Store(store.Ident.ClusterID)
-	store.Close()
-	s.recordPD(pd, "")
-	s.want(2, "deleted-rows -o /late.jsonl", "before_unreadable")
-	pd.safePoint.Store(0)
-	s.want(0, "deleted-rows -o /early.jsonl")
-	s.demandSameFile("/early.jsonl", "/now.jsonl")
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -16,7 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
-	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
 	"github.com/tikv-repair/tikv-repair/internal/ops/resume"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
@@ -73,7 +71,6 @@ func (a *app) printStatus(ctx context.Context, args, typed []string) error {
 		startSQL = a.deployed.FindSQLOutage(ctx)
 		state.NoSQL = startSQL != nil
 	}
-	state.GCWaitsUntil = a.findEndOfHold(ctx, state, listStores(dirs))
 	rereads := a.findRereads(state)
 	for _, step := range rereads {
 		state.OpenReads = append(state.OpenReads, a.Spell(step.Run).String())
@@ -132,19 +129,6 @@ func (a *app) withResume(s undo.State, dirs []*undo.DirStatus) recommend.Repair 
 	return r
 }
 
-// findEndOfHold returns the value of undo.State.GCWaitsUntil.
-func (a *app) findEndOfHold(ctx context.Context, s undo.State, stores []string) (end string) {
-	for _, r := range s.Unsaved {
-		expires, err := a.AskHold(ctx, stores, pdclient.HoldQuery{RepairID: r.RepairID})
-		if err != nil || expires <= a.Now().Unix() {
-			return ""
-		}
-		at := time.Unix(expires, 0).UTC().Format(time.RFC3339)
-		end = min(cmp.Or(end, at), at)
-	}
-	return end
-}
-
 // Without --verbose, status prints this much.
 const (
 	repairsShown = 10
@@ -189,7 +173,7 @@ func statusDoc(all []*undo.DirStatus, state undo.State, next recommend.NextActio
 		render.AddFollowUps(d, state.LossSummary, listStores(all))
 	}
 	if !state.Mixed() {
-		addUnsavedRows(d, unsaved, state, listStores(all))
+		addUnsavedRows(d, unsaved, listStores(all))
 	}
 	addState(d, state, next, open)
 	return d
@@ -210,7 +194,7 @@ func addLoss(d *term.Doc, all []*undo.DirStatus, state undo.State) {
 }
 
 // addUnsavedRows names the data that discard would lose, and the command that saves the rows.
-func addUnsavedRows(d *term.Doc, unsaved []*problem.RowsNotSaved, s undo.State, stores []string) {
+func addUnsavedRows(d *term.Doc, unsaved []*problem.RowsNotSaved, stores []string) {
 	if len(unsaved) == 0 {
 		return
 	}
@@ -218,13 +202,9 @@ func addUnsavedRows(d *term.Doc, unsaved []*problem.RowsNotSaved, s undo.State, 
 	for _, p := range unsaved {
 		section.Line("Not saved: %s.", problem.What(p))
 	}
-	const danger = "deletes the previous version of each overwritten row."
-	if s.GCWaitsUntil != "" {
-		section.Line("GC waits until %s. It then %s", s.GCWaitsUntil, danger)
-	} else if s.Phase == undo.InService && len(s.Unsaved) > 0 {
-		section.Line("GC is not known to wait. It %s", danger)
-	}
-	if slices.ContainsFunc(unsaved, func(p *problem.RowsNotSaved) bool { return p.Rows }) {
+	if slices.ContainsFunc(unsaved, func(p *problem.RowsNotSaved) bool {
+		return p.Rows && !p.Unreadable
+	}) {
 		render.AddSaveRows(section, stores)
 	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/deploy"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
-	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
@@ -76,7 +75,6 @@ func (a *app) runUndo(ctx context.Context, stores []term.Store, options undo.Opt
 		d.Line("%s", undoneUntil[options.Until])
 		return a.outputRepairs(repairs, dirs, last.Next(), d)
 	}
-	a.releaseGC(ctx, repairs, last.StoreDirs)
 	last.Resuming = !last.Mixed() && a.deployed.HasUnfinishedResume()
 	d, next := render.UndoEnd(results), a.NextAfter(ctx, last)
 	addState(d, last.State, next, openSteps{})
@@ -96,25 +94,11 @@ func (a *app) runDiscard(ctx context.Context, stores []term.Store, options undo.
 	if err != nil {
 		return err
 	}
-	a.releaseGC(ctx, repairs, state.StoreDirs)
 	var next recommend.NextAction
 	if a.JSON { // the screen does not need the state again
 		next = recommend.AfterRepair(a.StateOnAllHosts(ctx, stores))
 	}
 	return a.outputRepairs(repairs, dirs, next, render.DiscardEnd(pairWithDirs(repairs, dirs)))
-}
-
-// releaseGC lets GC continue after the undo or the discard of a rewind, unless another store still
-// has its unsaved rows.
-func (a *app) releaseGC(ctx context.Context, ended []*undo.Repair, stores []string) {
-	i := slices.IndexFunc(ended, func(b *undo.Repair) bool { return b.ToTS != 0 })
-	if i < 0 {
-		return
-	}
-	rewind := restart.Rewind{RepairID: ended[i].RepairID}
-	if !slices.ContainsFunc(a.State(ctx, a.TryReach(stores)).Unsaved, rewind.Is) {
-		a.ReleaseGC(ctx, stores, rewind.RepairID)
-	}
 }
 
 // forbidsDiscard tells whether a mixed repair still needs the undo files, to be finished or undone.

@@ -103,6 +103,8 @@ type RowsNotSaved struct {
 	// Rows is false if only RawEntries are at stake, which no deleted-rows file has.
 	Rows       bool  `json:"rows"`
 	RawEntries int64 `json:"raw_entries,omitempty"`
+	// Unreadable: the plan or the journal is damaged, so that no command can save the rows.
+	Unreadable bool `json:"unreadable,omitempty"`
 	// Files were written for the rows, but do not count.
 	Files []FaultyFile `json:"files,omitempty"`
 	// Dirs are those of the stores of the rewind. The directories of OtherStores are unknown.

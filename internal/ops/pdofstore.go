@@ -23,9 +23,6 @@ import (
 // is nil if the store tells no address that is valid there.
 var AskPDOfStore = rpc.New("deploy/pd-of-store", Dir.askOwnPD)
 
-// AskHoldOfStore is pdclient.Client.AskHold on the same way.
-var AskHoldOfStore = rpc.New("deploy/hold-of-store", Dir.askOwnHold)
-
 // runningConfig is the part of last_tikv.toml that leads to PD.
 type runningConfig struct {
 	Storage struct {
@@ -62,44 +59,13 @@ func (d Dir) listOwnMembers() (ways []pdclient.Options) {
 	return ways
 }
 
-func (d Dir) askOwnPD(ctx context.Context, _ rpc.Empty) (*pd.Evidence, error) {
-	return askAny(ctx, d.FS, d.listOwnMembers(), (*pdclient.Client).Evidence)
-}
-
-func (d Dir) askOwnHold(ctx context.Context, q pdclient.HoldQuery) (int64, error) {
-	return AskHoldAt(ctx, d.FS, q, d.listOwnMembers()...)
-}
-
-// AskHold is pdclient.Client.AskHold for the PD of a deployment.
-func (c *Cluster) AskHold(ctx context.Context, q pdclient.HoldQuery) (int64, error) {
-	if live, _ := c.AskPDNow(ctx); live == nil {
-		return 0, errors.New("no member answers")
-	}
-	way, err := c.ReachPD(ctx, c.liveMember.Advertised)
-	if err != nil {
-		return 0, err
-	}
-	return AskHoldAt(ctx, c.env.FS, q, way)
-}
-
-// AskHoldAt is pdclient.Client.AskHold for the first member that answers.
-func AskHoldAt(ctx context.Context, fs fsys.FS, q pdclient.HoldQuery,
-	ways ...pdclient.Options) (int64, error) {
-	if len(ways) == 0 {
-		return 0, errors.New("its address is unknown")
-	}
-	return askAny(ctx, fs, ways,
-		func(c *pdclient.Client, ctx context.Context) (int64, error) { return c.AskHold(ctx, q) })
-}
-
-// askAny returns the first answer of some members; the zero value if there are none.
-func askAny[T any](ctx context.Context, fs fsys.FS, ways []pdclient.Options,
-	ask func(*pdclient.Client, context.Context) (T, error)) (answer T, failures error) {
-	for _, way := range ways {
-		client, err := pdclient.New(fs, way)
+// askOwnPD returns the first answer of a member.
+func (d Dir) askOwnPD(ctx context.Context, _ rpc.Empty) (answer *pd.Evidence, failures error) {
+	for _, way := range d.listOwnMembers() {
+		client, err := pdclient.New(d.FS, way)
 		if err == nil {
 			ctx, cancel := context.WithTimeout(ctx, deploy.PDPatience)
-			answer, err = ask(client, ctx)
+			answer, err = client.Evidence(ctx)
 			cancel()
 		}
 		if err == nil {

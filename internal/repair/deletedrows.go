@@ -59,7 +59,7 @@ func (d *driver) countOptions() deletedrows.CountOptions {
 	o := deletedrows.CountOptions{T: d.plan.ToTS, InTurn: d.options.Threads == 1}
 	// A silent dry run writes no file, so an estimate is enough for a large rewind.
 	o.ListAll = wish.IsDemanded() && d.options.Silent == nil
-	isWanted := wish.IsDemanded() || !d.hasManyLongValues()
+	isWanted := wish.IsDemanded() || !d.hasScatteredRows()
 	if isWanted && wish.File != deletedrows.None {
 		o.SizeLimit = deletedrows.SampleBytes
 	}
@@ -103,27 +103,18 @@ func (d *driver) reliesOnUndoFiles() bool {
 	return !d.options.DeletedRows.IsDemanded() && !d.declinesRows()
 }
 
-// hasManyLongValues tells whether the long values of the changed rows are too many for a file at
-// once. A store stops to measure them at the limit, so one store is enough to exceed it.
-func (d *driver) hasManyLongValues() bool {
-	const replicas = 3
-	var most, sum int64
-	for _, m := range rewoundMembers(d.members) {
-		most, sum = max(most, m.Preview.LongBytes), sum+m.Preview.LongBytes
-	}
-	return max(most, sum/replicas) > rewrite.MaxSmallLongBytes
+// hasScatteredRows tells whether the changed rows of a store lie in so many bytes that their
+// lookups must wait until TiKV serves.
+func (d *driver) hasScatteredRows() bool {
+	return slices.ContainsFunc(rewoundMembers(d.members),
+		func(m *Participant) bool { return m.Preview.RowBytes > rewrite.MaxSmallFileBytes })
 }
 
 func (d *driver) replicasDiffer() bool { return len(d.options.Plan.Examination.Differences) > 0 }
 
 // mustCopyRows tells whether even a large rewind copies its rows into the undo files. A fleet
-// carries these to another machine. And if GC may have left other rows at T on each replica, the
-// repaired stores do not show which previous versions they had.
-func (d *driver) mustCopyRows() bool {
-	note := cmp.Or(d.plan.RowsNote, new(plan.RowsNote)) // that of an earlier run
-	differ := d.replicasDiffer() || slices.Contains(note.Doubts, deletedrows.ReplicasDiffer)
-	return !d.declinesRows() && (d.mode.onePart || differ && d.plan.MayBeCollected())
-}
+// carries these to another machine.
+func (d *driver) mustCopyRows() bool { return d.mode.onePart && !d.declinesRows() }
 
 func (d *driver) isEncrypted() bool {
 	return slices.ContainsFunc(d.stores, func(s *clusterStore) bool { return s.Encrypted })
@@ -165,7 +156,7 @@ func (d *driver) listSpaceNeeded() map[string]int64 {
 // chooseRowsFile decides whether the deleted rows are saved at once, and where.
 func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count,
 	o deletedrows.CountOptions) error {
-	count.HasManyLongValues = d.hasManyLongValues()
+	count.IsScattered = d.hasScatteredRows()
 	if unsaved := d.options.DeletedRows.FindObstacle(count, d.isEncrypted()); unsaved != nil {
 		d.result.DeletedRows = unsaved
 		return nil

@@ -66,7 +66,7 @@ func (r Running) DryRun(ctx context.Context, stores []rpc.Client, o ClusterOptio
 	if err := errs.Interrupted(ctx); err != nil {
 		return err
 	}
-	return d.findFullDisk(ctx)
+	return d.findFullDisk(ctx, o.DeletedRows.File == "")
 }
 
 // whileRunning returns the options of a dry run that reads little, and accepts running stores.
@@ -119,13 +119,14 @@ func (r Running) listLastingKinds() []problem.Problem {
 	return kinds
 }
 
-// findFullDisk returns the refusal of a store that has no room for its rewind.
-func (d *driver) findFullDisk(ctx context.Context) error {
+// findFullDisk returns the refusal of a store that has no room for its rewind. keepsRows is the
+// argument of agent.CheckSpace.
+func (d *driver) findFullDisk(ctx context.Context, keepsRows bool) error {
 	for _, m := range rewoundMembers(d.members) {
-		if p := m.Preview; p.SpaceFree < 0 || p.SpaceNeeded <= p.SpaceFree {
+		if p := m.Preview; p.SpaceFree < 0 || p.SpaceNeeded+p.SpaceHeld <= p.SpaceFree {
 			continue
 		}
-		if err := agent.CheckSpace.Do(ctx, m, d.reliesOnUndoFiles()); err != nil &&
+		if err := agent.CheckSpace.Do(ctx, m, keepsRows); err != nil &&
 			!transport.Unreachable(err) {
 			return err
 		}

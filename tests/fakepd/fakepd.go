@@ -133,36 +133,10 @@ func (p *PD) serveEtcd(r *http.Request) object {
 	return object{"kvs": found}
 }
 
-// ServiceSafePoint is the record of PD.
-type ServiceSafePoint struct {
-	ID      string `json:"service_id"`
-	Expires int64  `json:"expired_at"`
-	TS      uint64 `json:"safe_point"`
-}
-
-// Services returns the service safe points, also the expired ones.
-func (p *PD) Services() (all []ServiceSafePoint) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(p.keys)) {
-		var s ServiceSafePoint
-		id, isService := strings.CutPrefix(key, p.root+"/gc/safe_point/service/")
-		if isService && json.Unmarshal(p.keys[key], &s) == nil && s.ID == id {
-			all = append(all, s)
-		}
-	}
-	return all
-}
-
 // RunGC does what TiDB's GC worker does at a time, and returns the new safe point: ten minutes
-// earlier, unless a service has a lower one.
+// earlier.
 func (p *PD) RunGC(now time.Time) mvcc.TS {
 	point := uint64(mvcc.FromTime(now.Add(-10*time.Minute), false))
-	for _, s := range p.Services() {
-		if s.Expires >= now.Unix() {
-			point = min(point, s.TS)
-		}
-	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	old, _ := strconv.ParseUint(string(p.keys[p.root+"/gc/safe_point"]), 16, 64) // 0: none

@@ -89,7 +89,7 @@ func TestKubernetes(t *testing.T) {
 		{"tainted and lost 2", two, taintedStoreIsDeclaredLost},
 		{"log backup", one, logBackupHasAnObject},
 		{"rows saved", one, resumeSavesTheRows},
-		{"rows unsaved", one, gcWaitsForDeletedRows},
+		{"rows unsaved", one, rowsAreSavedAfterResume},
 		{"lost TiDB", spread, onlyTiDBIsLost},
 		{"silent kubelet", one, kubeletIsSilent},
 		{"listener", one, lostStoreListens},

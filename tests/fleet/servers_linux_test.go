@@ -105,10 +105,6 @@ func playPD(dir string) error {
 	server := &http.Server{Addr: ":2379"}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if answer := playHold(dir, r.URL.Path, body); answer != nil {
-			_, _ = w.Write(answer)
-			return
-		}
 		all := answers[r.URL.RequestURI()+strings.Replace(string(body), `,"limit":1000`, "", 1)]
 		deleted.CompareAndSwap(false, r.Method == http.MethodDelete)
 		switch isStores := strings.HasSuffix(r.URL.Path, "/stores"); {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -135,15 +136,20 @@ func readFile(t *testing.T, fs fsys.FS, name string) []byte {
 // saveRows writes the deleted-rows file of a rewind. Without an id, that is the newest one.
 func saveRows(t *testing.T, fs fsys.FS, dir, repairID string) *saverows.Result {
 	t.Helper()
+	gcHasNotRun := export.SafePoint{Found: true, Certain: true}
+	return saveRowsAfter(t, fs, dir, repairID, gcHasNotRun)
+}
+
+func saveRowsAfter(t *testing.T, fs fsys.FS, dir, repairID string,
+	gc export.SafePoint) *saverows.Result {
+	t.Helper()
 	store := rpc.NewLocal(dir)
 	defer store.Close()
 	undo.Attach(store, fs, undo.Options{})
 	saverows.Attach(store, fs, scan.Options{NoRaft: true})
 	r, err := saverows.Save(t.Context(), []rpc.Client{store}, saverows.Options{RepairID: repairID,
-		AskPD: func(*cluster.Cluster) (export.SafePoint, error) {
-			return export.SafePoint{Found: true, Certain: true}, nil // GC has not run
-		},
-		File: deletedrows.Options{FS: fs, File: "/rows" + repairID + ".jsonl"}})
+		AskPD: func(*cluster.Cluster) (export.SafePoint, error) { return gc, nil },
+		File:  deletedrows.Options{FS: fs, File: "/rows" + repairID + ".jsonl"}})
 	must(t, err)
 	return r
 }
@@ -221,4 +227,30 @@ func newRows(after mvcc.TS, n int) []report.Record {
 			Key: mvcc.DataKey(fmt.Appendf(nil, "new%04d", i%10_000), start+1)}
 	}
 	return records
+}
+
+// Up to 0.11.0, a large rewind has left most previous versions in the store. Once GC may have run,
+// each one is either the true one, or is marked as unreadable.
+func TestStoredRewindGuessesNoPreviousVersion(t *testing.T) {
+	fixtures.Long(t)
+	r := unsavedRewinds[1]
+	mem := r.archive.load(t, "63460cd", r.archive.scenes[0])
+	untouched, fs := fixtures.Disk(fixtures.Clone(t, mem)), fixtures.Disk(mem)
+	file := readFile(t, untouched, saveRows(t, untouched, "/data", "").File)
+	must(t, many.DeleteRows(fs, "/data"))
+	must(t, many.Start(fs, "/data"))
+	saved := saveRowsAfter(t, fs, "/data", "", export.SafePoint{})
+	want, marked := parseDeleted(t, file), int64(0)
+	lines := slices.Collect(bytes.Lines(readFile(t, fs, saved.File)))
+	for i, line := range lines {
+		if bytes.Contains(line, []byte(`"before_unreadable":true`)) {
+			marked, want[i].Before, want[i].BeforeValue = marked+1, nil, nil
+		}
+		if got := parseDeleted(t, line)[0]; !reflect.DeepEqual(got, want[i]) {
+			t.Fatalf("%+v, want %+v", got, want[i])
+		}
+	}
+	if len(lines) != len(want) || marked == 0 || marked != saved.UnprovenRows {
+		t.Errorf("%d of %d lines, %d marked: %+v", len(lines), len(want), marked, saved)
+	}
 }

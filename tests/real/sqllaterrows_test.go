@@ -38,8 +38,8 @@ path = %q
 }
 
 // saveRowsLater reverts a bad release that is too large for a file at once. resume writes that
-// file, unless the stores are encrypted. The cluster then serves, collects garbage as far as PD
-// allows, compacts, and moves all regions. Only then does deleted-rows run for encrypted stores.
+// file, unless the stores are encrypted. The cluster then serves, collects garbage,
+// compacts, and moves all regions. Only then does deleted-rows run for encrypted stores.
 // The file must have each acknowledged transfer, and lead from the rows at T to those at the end.
 func saveRowsLater(t *testing.T, tikv string) {
 	c := newTiDB(t, layout{zones: "a b c d", home: []int{0, 1, 2}, tikv: tikv}, 1000)
@@ -98,7 +98,7 @@ func saveRowsLater(t *testing.T, tikv string) {
 	rewrite(6)
 	c.bank = &clients{Client: c.connect(), stop: func() {}, acked: c.bank.ledger()}
 	safePoint := c.askForGC()
-	if (safePoint == to) != isEncrypted {
+	if safePoint <= to {
 		t.Errorf("PD lets GC advance to %d, and T is %d", safePoint, to)
 	}
 	c.collectUpTo(c.bank.Client, uint64(safePoint))
@@ -106,17 +106,12 @@ func saveRowsLater(t *testing.T, tikv string) {
 	c.stopBalancing()
 	c.movePeers(func(region) []uint64 { return c.ids(1, 2, 3) })
 	c.compact(c.all()...)
-	c.awaitBlobGC()
 	if isEncrypted {
-		if status := c.run(0, append([]string{"status"}, c.dirs()...)...); !strings.Contains(status,
-			"GC waits until") {
-			t.Error("status names no deadline")
-		}
+		c.awaitBlobGC()
 		c.run(1, append([]string{"discard", "--yes"}, c.dirs()...)...)
 		c.run(0, append([]string{"deleted-rows"}, c.dirs()...)...)
-	}
-	if services := c.listServicesBefore(c.now()); services != nil {
-		t.Error("GC still waits for", services)
+	} else if linked := c.listLinkedBlobs(); linked != nil {
+		t.Error("the undo files still hold", linked)
 	}
 	c.run(0, append([]string{"discard", "--yes"}, c.dirs()...)...)
 
@@ -160,11 +155,15 @@ func (e *laterEntry) String() string {
 	return strings.Join([]string{e.ID, e.Balance + e.Account + e.Body, e.Version}, ",")
 }
 
+func (c *sqlBank) listLinkedBlobs() []string {
+	linked, _ := filepath.Glob(c.path("store*/tikv-repair/*/files/db/titandb/*.blob"))
+	return linked
+}
+
 // awaitBlobGC waits until TiKV has deleted a blob file that the undo files of a store have linked.
 func (c *sqlBank) awaitBlobGC() {
 	c.await("Titan has collected a blob file of the rewind", func() bool {
-		linked, _ := filepath.Glob(c.path("store*/tikv-repair/*/files/db/titandb/*.blob"))
-		return slices.ContainsFunc(linked, func(path string) bool {
+		return slices.ContainsFunc(c.listLinkedBlobs(), func(path string) bool {
 			info, err := os.Stat(path)
 			return err == nil && fsys.Links(info) == 1
 		})

@@ -39,9 +39,6 @@ func (a *App) DeletedRowsCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if r.Err() == nil {
-			a.ReleaseGC(ctx, args, r.RepairID)
-		}
 		return errors.Join(a.OutputDoc(r, savedRowsDoc(r)), r.Err(), r.RawErr())
 	})
 	cmd.Flags().StringVarP(&file, "output", "o", "",
@@ -69,6 +66,18 @@ func (a *App) SaveRows(ctx context.Context, args []string, o saverows.Options) (
 	stores := a.AtAll(places)
 	defer closeLocal(stores)
 	return saverows.Save(ctx, stores, o)
+}
+
+// FreeLinks calls saverows.Free for the stores among args.
+func (a *App) FreeLinks(ctx context.Context, args []string) (int64, error) {
+	dirs, _ := a.splitReadDirs(args)
+	places, err := a.reachSorted(dirs)
+	if err != nil {
+		return 0, err
+	}
+	stores := a.AtAll(places)
+	defer closeLocal(stores)
+	return saverows.Free(ctx, stores, a.FS)
 }
 
 func savedRowsDoc(r *saverows.Result) *term.Doc {

@@ -257,7 +257,7 @@ func rewriteClause(rs ...*agent.Result) (clause string) {
 		clause = ", write " + size(bytes)
 	}
 	if held > 0 {
-		clause += ", hold " + size(held) + " more until discard"
+		clause += ", hold up to " + size(held) + " for the deleted rows"
 	}
 	return clause
 }

@@ -49,11 +49,11 @@ func addRowsFile(d *term.Doc, p *plan.Plan, r *deletedrows.FileStatus, dirs []st
 				"--deleted-rows none.", humanize.RoughDuration(e.Takes), size(e.Bytes))
 		}
 	case r.IsLater():
-		then := "resume saves them"
+		then := " resume saves them."
 		if r.NotSaved == deletedrows.Encrypted {
-			then = "After resume, GC waits a day for them"
+			then = ""
 		}
-		d.Line("The deleted rows stay in the undo files, because %s. %s.", r.Why(), then)
+		d.Line("The deleted rows stay in the undo files, because %s.%s", r.Why(), then)
 		AddSaveRows(d, dirs)
 	default:
 		d.Line("The deleted rows are not saved: %s.", r.Why())

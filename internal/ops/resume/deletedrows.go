@@ -6,19 +6,18 @@ import (
 	"errors"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/export"
-	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 )
 
-// If a rewind has written no deleted-rows file, resume holds GC, writes the file as soon as the
-// cluster serves, and lets GC continue. restart/deletedrows.go gives the reason.
+// If a rewind has written no deleted-rows file, resume writes it as soon as the cluster serves. It
+// then frees the disk space that the undo files hold for these rows.
 
 // updateRowSteps gives the state one step for each rewind whose rows are not saved. The stores know
 // that better than the plan or an earlier run: deleted-rows may have run since, and a rewind may
@@ -53,35 +52,37 @@ func (r *run) updateRowSteps() {
 			pending = append(pending, rewind.SaveStep(r.Cluster.Holders[rewind.RepairID]))
 		}
 	}
-	// The wait for the replicas can take hours, and moves the regions that the step reads.
-	at := slices.IndexFunc(m.Steps, func(s restart.Step) bool {
-		return s.Kind == restart.KindComplete || s.Kind == restart.KindReplace
-	})
+	at := slices.IndexFunc(m.Steps, awaitsReplicas)
 	if at < 0 {
 		at = len(m.Steps)
 	}
 	m.Steps = slices.Insert(m.Steps, max(at, m.Done), pending...)
 }
 
-// holdGC sets a service safe point for each rewind whose rows are not saved. That is no step of its
-// own, because each run that continues must renew it.
-func (r *run) holdGC(ctx context.Context) error {
-	for _, s := range r.saved.Steps {
-		if !s.SavesRows || s.Rewind == nil {
-			continue
-		}
-		until, err := r.pd.HoldGC(ctx, *s.Rewind, r.Now())
-		if err != nil {
-			return err
-		}
-		r.heldUntil = until.UTC().Format(time.RFC3339)
-		r.Say("GC waits for the deleted rows of %s until %s", s.Rewind.RepairID, r.heldUntil)
+// awaitsReplicas tells whether a step waits for new replicas. That can take hours, and needs disk
+// space.
+func awaitsReplicas(s restart.Step) bool {
+	return s.Kind == restart.KindComplete || s.Kind == restart.KindReplace
+}
+
+// freeLinks frees the links of the rewinds whose rows are saved, once in a run. discard frees them,
+// too, so a failure is only a warning.
+func (r *run) freeLinks(ctx context.Context) {
+	if r.hasFreedLinks || !r.Cluster.HoldsLinks || len(r.clearedDirs) == 0 {
+		return
 	}
-	return nil
+	r.hasFreedLinks = true
+	freed, err := r.FreeLinks(ctx, r.clearedDirs)
+	if err != nil {
+		r.Say("warning: the undo files keep their links until discard: %s", errs.Reason(err))
+	} else if freed > 0 {
+		r.Say("the undo files no longer hold %s for the deleted rows",
+			humanize.Bytes(uint64(freed)))
+	}
 }
 
 // saveRows carries out a step of KindSaveRows. The cluster serves by now, so only an interrupt is
-// an error. After any other failure, GC keeps waiting, and the step is left for people.
+// an error. After any other failure, the step is left for people.
 func (r *run) saveRows(ctx context.Context, s *restart.Step) error {
 	file, err := r.writeRows(ctx, s.Rewind.RepairID)
 	if err != nil && ctx.Err() != nil {
@@ -89,8 +90,11 @@ func (r *run) saveRows(ctx context.Context, s *restart.Step) error {
 	} else if err != nil {
 		r.Say("warning: resume has not saved the deleted rows: %s", errs.Reason(err))
 		s.Kind, s.Why = restart.KindAfter, "resume has not saved them: "+errs.Reason(err)
-		s.Warnings = []string{"GC waits only until " + r.heldUntil +
-			". It then deletes the previous version of each overwritten row"}
+		s.Warnings = nil
+		if r.Cluster.HoldsLinks {
+			s.Warnings = []string{"until discard, the undo files take more disk space with each " +
+				"compaction"}
+		}
 		return nil
 	}
 	// The later steps name the file, which may have got another name or directory.
@@ -103,10 +107,6 @@ func (r *run) saveRows(ctx context.Context, s *restart.Step) error {
 				later.Commands[j] = strings.ReplaceAll(command, hint.Quote(old), hint.Quote(file))
 			}
 		}
-	}
-	release := pdclient.HoldQuery{RepairID: s.Rewind.RepairID, Release: true}
-	if _, err := r.pd.AskHold(context.WithoutCancel(ctx), release); err != nil {
-		r.Say("warning: GC waits until %s, or until discard: %v", r.heldUntil, err)
 	}
 	return nil
 }

@@ -30,14 +30,14 @@ func (r *run) doSteps(ctx context.Context) error {
 		return err
 	}
 	r.begun = true
-	if err := r.holdGC(ctx); err != nil {
-		return adviseRerun(err)
-	}
 	if !r.Launcher.holds() { // on Kubernetes, the deployment keeps the state
 		r.Say("the old settings of PD are in %s: keep this file until resume is done", r.State)
 	}
 	for r.saved.Done < len(r.saved.Steps) {
 		s := r.saved.Steps[r.saved.Done]
+		if awaitsReplicas(s) {
+			r.freeLinks(ctx)
+		}
 		switch {
 		case s.Automatic(), s.SavesRows, s.Kind == restart.KindIsolate,
 			s.Kind == restart.KindStopTasks:
@@ -72,6 +72,7 @@ func (r *run) doSteps(ctx context.Context) error {
 			return adviseRerun(err)
 		}
 	}
+	r.freeLinks(ctx)
 	progress.Unwind(r.fs)
 	r.saved.Finished = r.Now().UTC().Format(time.RFC3339)
 	return r.save()

@@ -204,9 +204,7 @@ func (r *run) steps(input restart.Input) []restart.Step {
 	}
 	input.Tools = r.findTools()
 	return slices.DeleteFunc(restart.Steps(input),
-		func(s restart.Step) bool {
-			return r.onlyPD != nil && s.Discards || s.Kind == restart.KindHoldGC
-		})
+		func(s restart.Step) bool { return r.onlyPD != nil && s.Discards })
 }
 
 // startsTiDB tells whether the Launcher needs a step for TiDB. On Kubernetes (Holds), it does only

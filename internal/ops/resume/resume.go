@@ -71,6 +71,8 @@ type Options struct {
 	Launcher *Launcher
 	// SaveRows writes a deleted-rows file while TiKV runs on dirs.
 	SaveRows func(ctx context.Context, dirs []string, o saverows.Options) (*saverows.Result, error)
+	// FreeLinks is saverows.Free for these directories.
+	FreeLinks func(ctx context.Context, dirs []string) (bytes int64, _ error)
 	// Tools says how a deployment runs br and curl; nil without one.
 	Tools func() restart.Tools
 	// AdaptCurl rewrites commands in place, so that they reach the PD of a deployment; it may be
@@ -142,8 +144,8 @@ type run struct {
 	// clearStart sets clearance, and the directories that it is for.
 	clearance   *Clearance
 	clearedDirs []string
-	// heldUntil is set by holdGC, in RFC 3339.
-	heldUntil string
+	// hasFreedLinks is set by freeLinks.
+	hasFreedLinks bool
 	// onlyPD stands in for a plan if PD needs a revival, and the stores needed no repair. launch
 	// sets it.
 	onlyPD *plan.Plan

@@ -14,7 +14,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
-	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
@@ -310,21 +309,6 @@ func FindUnfinished(fs fsys.FS, cache string, repair undo.State, stores []string
 		return nil
 	}
 	return hint.Say("`resume %s %D`", hint.FlagArgs(m.Flags...), stores) // as the first run
-}
-
-// FindPD returns how resume has reached the PD of some stores. The URL is "" if it has not.
-func FindPD(fs fsys.FS, cache string, stores []string) (way pdclient.Options) {
-	fields := map[string]*string{"pd-url": &way.URL, "cacert": &way.CACert, "cert": &way.Cert,
-		"key": &way.Key}
-	for _, f := range listStates(fs, cache, nameInCache, func(error) {}) {
-		if way.URL != "" || !(owner{dirs: stores}).isAt(f.savedState) {
-			continue
-		}
-		for _, flag := range f.Flags {
-			*cmp.Or(fields[flag.Name], new(string)) = flag.Value
-		}
-	}
-	return way
 }
 
 // flagsForPD returns the flags with which a run in any directory reaches the PD of this one.

@@ -170,7 +170,6 @@ func (s *stepBuilder) addAll() {
 	s.addRefuseLostStores()
 	taskSteps{s}.addPauseTasks()
 	lossSteps{s}.addFollowUpsBeforeTiKV()
-	s.addHoldGC()
 	s.addStartTiKV()
 	s.addStartClients()
 	s.addAcceptAnyLabels()

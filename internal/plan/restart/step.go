@@ -118,9 +118,8 @@ const (
 	KindStart Kind = "start"
 	// KindStartClients starts TiDB, or lets people start it.
 	KindStartClients Kind = "start-clients"
-	// KindHoldGC lets GC wait for the deleted-rows file. resume does that before its first step.
-	KindHoldGC Kind = "hold-gc"
-	// KindSaveRows writes that file. If resume cannot, the step becomes one of KindAfter.
+	// KindSaveRows writes the deleted-rows file. If resume cannot, the step becomes one of
+	// KindAfter.
 	KindSaveRows Kind = "save-rows"
 	// KindComplete lets PD add the lost replicas, and waits until every region has all of them.
 	KindComplete Kind = "complete"

@@ -316,6 +316,5 @@ func (sc *storeChange) describeUnapplied(act *plan.Action, r scan.Region,
 		l.Strategy = "apply"
 	}
 	sc.unapplied = append(sc.unapplied, l)
-	return errs.IgnoreUnreadable(sc.Store.Raft.Entries(r.ID, d.Applied+1, d.Last+1,
-		func(e raftstate.Entry) error { sc.entryBytes += int64(len(e.Raw)); return nil }))
+	return nil
 }

@@ -40,10 +40,10 @@ type Preview struct {
 	FilesLive, FilesToRewrite int
 	SpaceNeeded               int64
 	SpaceFree                 int64 // -1: unknown
-	// SpaceHeld is the size of the files that stay in use, and that the undo files link. LongBytes
-	// is that of rewrite.DeletedValues, plus the unapplied entries.
-	SpaceHeld, LongBytes int64
-	SecondsNeeded        float64
+	// SpaceHeld is the size of the files that stay in use, and that the undo files link. RowBytes
+	// is rewrite.Effect.RowFileBytes, plus the size of the unapplied entries.
+	SpaceHeld, RowBytes int64
+	SecondsNeeded       float64
 	// Unchanged: the store is already at T, and the rewind would write nothing.
 	Unchanged bool
 }
@@ -88,7 +88,7 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 		Unreadable: effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
 		FilesToRewrite: est.FilesToRewrite, PartialCommits: effect.Locks.PartialCommits,
 		SpaceNeeded: est.Space + change.Raft.Bytes() + sc.kept.NewBytes, SpaceFree: -1,
-		SpaceHeld: sc.kept.HeldBytes, LongBytes: effect.LongBytes + sc.entryBytes}
+		SpaceHeld: sc.kept.HeldBytes, RowBytes: effect.RowFileBytes() + sc.entryBytes}
 	// Forecast the remaining work, in sc.work, and convert it to a duration. est.Ahead counts the
 	// bytes of SSTs that were already written while reading.
 	sc.forecastFromPreview(o, est.Rewritten-est.Ahead)

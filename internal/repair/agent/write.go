@@ -119,16 +119,16 @@ func (w *writer) measure(ctx context.Context, _ rpc.Empty) (*Result, error) {
 }
 
 // CheckSpace fails if a file system has too little room for the change. If its argument is true,
-// there must also be room for what KeepRows writes.
+// there must also be room for what KeepRows writes, and for the files that the undo files hold.
 var CheckSpace = rpc.New("store/check-space", (*writer).checkSpace)
 
 func (w *writer) checkSpace(ctx context.Context, keepsRows bool) (_ rpc.Empty, err error) {
 	if w.part.Change != nil {
-		var kept int64
+		var kept keptrows.Plan
 		if keepsRows && w.part.Tx == nil { // an earlier run may have written them
-			kept = w.part.kept.NewBytes
+			kept = w.part.kept
 		}
-		err = w.part.Change.CheckSpace(ctx, kept)
+		err = w.part.Change.CheckSpace(ctx, kept.NewBytes, kept.HeldBytes)
 	} else if w.part.Tx == nil {
 		err = commit.CheckIdleSpace(w.part.Store)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
@@ -36,6 +37,8 @@ type Change struct {
 	Raft    raftlog.Edit      // raft states and log entries
 	Save    []string          // SSTs that TiKV deletes at its next start
 	Titan   [][]byte          // records of a new MANIFEST for Titan; nil keeps the old one
+	// Hold are files that stay in use, and that have previous versions of the rewound rows.
+	Hold []string
 	// Remove are files of snap/ and import/ from which TiKV could read newer versions.
 	Remove []string
 
@@ -54,8 +57,9 @@ func (c *Change) Write(ctx context.Context, sink rewrite.Sink) (*rewrite.Draft, 
 }
 
 // CheckSpace refuses if a file system has too little free space. It runs before anything is
-// written. more are further bytes for the undo files.
-func (c *Change) CheckSpace(ctx context.Context, more int64) error {
+// written. more are further bytes for the undo files, and held is the size of the files in Hold:
+// they take that space as soon as TiKV has compacted them.
+func (c *Change) CheckSpace(ctx context.Context, more, held int64) error {
 	est, err := c.SSTs.Estimate(ctx, c.Effect)
 	if err != nil {
 		return err
@@ -74,15 +78,26 @@ func (c *Change) CheckSpace(ctx context.Context, more int64) error {
 		need[l.RaftDir] += c.Raft.Bytes()
 		need[l.Dir] += c.Raft.Bytes()
 	}
-	c.space, err = checkSpace(c.Store, need)
-	return err
+	if c.space, err = checkSpace(c.Store, maps.Clone(need)); err != nil || held == 0 {
+		return err
+	}
+	need[l.KVDir] += held
+	needed, err := checkSpace(c.Store, need)
+	if !errors.Is(err, errTooFull) {
+		return err
+	}
+	return &errs.Error{Class: errs.ErrIO, Op: "keep the deleted rows in", Path: l.Dir,
+		Reason: "until they are saved, the undo files can hold " + humanize.Bytes(uint64(held)),
+		Err:    errTooFull,
+		Advice: hint.Say("save them before the start, with `--deleted-rows FILE`; or %s",
+			freeSome(c.Store.FS, l.Dir, l.KVDir, needed))}
 }
 
 var errTooFull = errors.New("the disk is too full; nothing was written")
 
 // HasRoom is CheckSpace for a change that has begun. An error means that it cannot tell.
 func (c *Change) HasRoom(ctx context.Context) (bool, error) {
-	err := c.CheckSpace(ctx, 0)
+	err := c.CheckSpace(ctx, 0, 0)
 	if errors.Is(err, errTooFull) {
 		return false, nil
 	}
@@ -276,8 +291,8 @@ func (c *Change) stageTitan(tx *journal.Tx) error {
 
 // saveFiles saves the files that no new file replaces. SSTs.Stage has saved the others.
 func (c *Change) saveFiles(tx *journal.Tx) error {
-	ph := progress.Begin(c.Store.FS, "saving files for undo").Items(len(c.Save)+len(c.Remove),
-		"files")
+	ph := progress.Begin(c.Store.FS, "saving files for undo").Items(len(c.Save)+len(c.Hold)+
+		len(c.Remove), "files")
 	defer ph.End()
 	each := func(paths []string, keep func(string) error) error {
 		for _, p := range paths {
@@ -291,6 +306,9 @@ func (c *Change) saveFiles(tx *journal.Tx) error {
 		return nil
 	}
 	if err := each(c.Save, tx.Save); err != nil {
+		return err
+	}
+	if err := each(c.Hold, tx.Hold); err != nil {
 		return err
 	}
 	return each(c.Remove, tx.MoveAway)

@@ -48,8 +48,8 @@ type Count struct {
 	RowBytes int64
 	// PreviousBytes does the same for the values that these versions have replaced.
 	PreviousBytes int64 `json:"-"`
-	// HasManyLongValues: they exceed rewrite.MaxSmallLongBytes. CountRewind does not set it.
-	HasManyLongValues bool `json:"-"`
+	// IsScattered: a store exceeds rewrite.MaxSmallFileBytes. CountRewind does not set it.
+	IsScattered bool `json:"-"`
 	// Agreement has the ranges whose versions only one replica needs to send; may be nil.
 	Agreement *newer.Agreement `json:"-"`
 	// Differing are the other ranges with several replicas; nil unless the values were compared.

@@ -78,7 +78,7 @@ func (o Options) FindObstacle(c *Count, isEncrypted bool) *FileStatus {
 		return &FileStatus{NotSaved: Damaged, Error: c.Damage.Error()}
 	case isEncrypted: // the file is not
 		return &FileStatus{NotSaved: Encrypted}
-	case c.Txns == nil || c.HasManyLongValues:
+	case c.Txns == nil || c.IsScattered:
 		return &FileStatus{NotSaved: TooLarge}
 	}
 	return nil
@@ -115,7 +115,7 @@ func (r *FileStatus) Why() string {
 		return "the stores are encrypted, and the file would not be"
 	case TooLarge:
 		return "the rewind deletes more than " + humanize.Number(MaxListed) +
-			" records, or changes more than " + humanize.Bytes(rewrite.MaxSmallLongBytes)
+			" records, or changes files of more than " + humanize.Bytes(rewrite.MaxSmallFileBytes)
 	case Continued:
 		return "the first run of this repair wrote no file"
 	}

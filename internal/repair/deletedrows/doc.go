@@ -9,9 +9,8 @@
 //
 //	stores, before the rewind ──► at once ───────────┐
 //	  │ keptrows.Write                               ├─► newer.List ─► Job ─► Content ─► File
-//	  ▼                                              │                  ▲
-//	undo files ──► later: saverows, keptrows.Open ───┘                  │ newer.Previous
-//	                                                              repaired stores
+//	  ▼                                              │
+//	undo files ──► later: saverows, keptrows.Open ───┘
 //
 // 1. Decide. The driver counts the versions. If a file is due, package compare votes on those in
 // which replicas differ. The plan.RowsNote keeps that vote, and all else that only this run knows.
@@ -19,18 +18,17 @@
 // 2. Keep. The undo files have the replaced SSTs and the write-ahead logs anyway. Behind the fence,
 // package keptrows adds what TiKV would destroy: unapplied entries, locks, and the schema at T. A
 // small rewind, and one that is told to, also copies the deleted and the previous versions. A large
-// one only links the files with the deleted long values, and notes which rows had no value at T.
+// one links each file that can hold a changed row, until resume has saved the file.
 //
 // 3. List. Package saverows opens the undo files of each store as a store. Each sends its versions,
 // and package newer merges them. Of the previous versions that the replicas send, the newest one
 // counts. If replicas contradict each other, the vote decides, or the line is marked as disputed.
 //
-// 4. Look up. After a large rewind, most previous versions are still in the repaired stores, so the
-// undo files send a placeholder. newer.Previous replaces it if GC cannot have changed the answer.
-// Otherwise the line is marked as before_unreadable.
-//
-// 5. Write. The last line has the number of lines, and the doubts. The file is read back, and is
+// 4. Write. The last line has the number of lines, and the doubts. The file is read back, and is
 // noted in the undo files, so that discard can look at it.
+//
+// Releases up to 0.11.0 have left the previous versions of a large rewind in the repaired stores.
+// newer.Previous takes them from there, if GC cannot have changed the answer.
 //
 // # The files of this package
 //

@@ -14,7 +14,6 @@ type Effect struct {
 	Tally        // of all keys of the store
 	Served Tally // of the keys in Options.Served
 
-	DeletedValues
 	// ExistedAt tells whether a reader at t finds a row, so that counting the loss need not read
 	// the old SSTs again. row is its database key without a timestamp, and must have a write record
 	// that the rewind deletes. It knows nothing at another time than T, or with too many new rows.
@@ -33,6 +32,10 @@ type Effect struct {
 	// its gc_fence. defaultRecords delete default-CF rows. Both get new sequence numbers, so that
 	// they replace the old records.
 	writeRecords, defaultRecords rocks.Spools
+	// rows has the rows that lose a version or a lock. absent has the changed rows without a value
+	// at T, in order.
+	rows   *changedRows
+	absent []string
 	// changed counts the records that the rewind deletes or changes, by the number of their SST.
 	changed map[uint64]uint64
 	// gcFenced are the numbers of the changed SSTs with a gc_fence above T on a record that is
@@ -47,8 +50,15 @@ type Effect struct {
 // NewEffect returns an effect that changes nothing.
 func NewEffect() *Effect {
 	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{},
-		ValueSSTs: map[uint64]uint64{}, ValueBlobs: map[uint64]uint64{},
+		rows:      newChangedRows(nil),
 		ExistedAt: func(mvcc.TS, []byte) (bool, bool) { return false, false }}
+}
+
+// newEffect is NewEffect for a pass of w.
+func (w *Rewriter) newEffect() *Effect {
+	e := NewEffect()
+	e.rows.files = w.rowFiles
+	return e
 }
 
 func (e *Effect) merge(o *Effect) {
@@ -64,7 +74,8 @@ func (e *Effect) merge(o *Effect) {
 		e.changed[number] += n
 	}
 	maps.Copy(e.gcFenced, o.gcFenced)
-	e.DeletedValues.merge(&o.DeletedValues)
+	e.rows.merge(o.rows)
+	e.absent = append(e.absent, o.absent...)
 	e.logChanged = e.logChanged || o.logChanged
 }
 

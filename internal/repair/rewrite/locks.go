@@ -78,13 +78,10 @@ func (w *Rewriter) editLocks(e *Effect, checksValues bool,
 	defer e.Locks.counts.addTo(e)
 	values := w.newValueChecker(scan.SpanOf(nil, nil).End, e)
 	ps, err := decide(func(d txn.LockDecision) error {
-		if d.Lock.NeedsDefault() {
-			row := mvcc.LockKey(d.UserKey)
-			err := values.noteDeleted(row, d.Lock.StartTS)
-			if err == nil && checksValues && d.Act == txn.Commit {
-				err = values.check(row, d.Lock.StartTS)
-			}
-			if err != nil {
+		row := mvcc.LockKey(d.UserKey)
+		e.NoteChanged(row)
+		if d.Lock.NeedsDefault() && checksValues && d.Act == txn.Commit {
+			if err := values.check(row, d.Lock.StartTS); err != nil {
 				return err
 			}
 		}

@@ -30,7 +30,6 @@ func (w *Rewriter) Read(ctx context.Context) (*Effect, error) {
 // such versions, and leave the gc_fence.
 func (w *Rewriter) logicalPass(ctx context.Context) (_ *Effect, err error) {
 	shards := w.shards()
-	w.longBytes.Store(0)
 	w.absentRoom.Store(int64(limits.Of(int(w.memoryShare(32)))))
 	w.expectLogicalPassBytes()
 	if len(w.settled) > 0 { // the deleted-rows file and the undo files need the same old rows
@@ -103,7 +102,7 @@ func (w *Rewriter) adviseOnDamage(err error) error {
 
 // sumEffects adds up the effects of the shards, and the estimated rows of the skipped SSTs.
 func (w *Rewriter) sumEffects(effects []*Effect) *Effect {
-	total := NewEffect()
+	total := w.newEffect()
 	for _, effect := range effects {
 		total.merge(effect)
 	}

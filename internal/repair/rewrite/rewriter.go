@@ -96,9 +96,8 @@ type Rewriter struct {
 
 	spill         rocks.Spill
 	finishedBytes atomic.Int64 // bytes of new records in memory, of finished shards
-	// longBytes is Deleted.LongBytes so far, of all shards. absentRoom is the memory that is left
-	// for Effect.ExistedAt.
-	longBytes, absentRoom atomic.Int64
+	absentRoom    atomic.Int64 // the memory that is left for Effect.ExistedAt
+	rowFiles      []RowFile
 }
 
 // KeepAll returns a Rewriter that keeps all records of the SSTs. It only adds new ones.
@@ -112,7 +111,7 @@ func New(ctx context.Context, s *scan.Store, o Options) (*Rewriter, error) {
 	w := &Rewriter{store: s, options: o, candidates: map[uint64]bool{},
 		rawCandidates:    map[uint64]bool{},
 		withStaleTSProps: true,
-		titan:            s.Titan != nil, spill: s.Spill()}
+		titan:            s.Titan != nil, spill: s.Spill(), rowFiles: listRowFiles(s)}
 	w.rawV2 = s.HasRawV2()
 	sample, err := w.findCandidates(scan.CFWrite, w.candidates)
 	if err != nil {

@@ -175,6 +175,7 @@ func (r *shardReader) handleRemovedRecord(key, value []byte) error {
 	r.rowTable.IndexVersions += countIfIndex(r.row)
 	if write.Type == mvcc.WritePut || write.Type == mvcc.WriteDelete {
 		if !r.removedData {
+			r.effect.NoteChanged(r.row)
 			t.RowsChanged++
 			r.rowTable.Rows++
 			r.rowTable.IndexEntries += countIfIndex(r.row)
@@ -182,16 +183,15 @@ func (r *shardReader) handleRemovedRecord(key, value []byte) error {
 		r.removedData = true
 	}
 	if write.NeedsDefault() {
-		return r.deleteLongValue(write.StartTS)
+		r.deleteLongValue(write.StartTS)
 	}
 	return nil
 }
 
 // deleteLongValue queues the deletion of a value of the current row from the default column family.
-func (r *shardReader) deleteLongValue(startTS mvcc.TS) error {
+func (r *shardReader) deleteLongValue(startTS mvcc.TS) {
 	r.effect.DefaultRows++
 	r.defaults.Add(ikey.Key{User: r.values.keyOf(r.row, startTS), Kind: ikey.KindDelete}, nil)
-	return r.values.noteDeleted(r.row, startTS)
 }
 
 // clearGCFence arranges that the current record loses its gc_fence above T.
@@ -244,11 +244,6 @@ func (r *shardReader) countRow(row []byte, now, atT *mvcc.Reading, changed bool)
 	t.IndexAtT += countIfIndex(row)
 	if atT.Start == 0 || !changed && r.skipsSSTs() {
 		return nil
-	}
-	if changed && r.removedData {
-		if err := r.values.noteReplaced(row, atT.Start); err != nil {
-			return err
-		}
 	}
 	return r.values.check(row, atT.Start)
 }

@@ -25,8 +25,8 @@ type shardReader struct {
 	tallies tallies
 	names   tableNames
 	// New records: writes collects write records without their gc_fence, and defaults the deletions
-	// of values. absent is the share of the shard in Deleted.absent.
-	writes, defaults, absent *rocks.Spool
+	// of values.
+	writes, defaults *rocks.Spool
 
 	// The current row.
 	row         []byte         // its key prefix
@@ -46,12 +46,10 @@ type shardReader struct {
 }
 
 func (w *Rewriter) newShardReader(ctx context.Context, shard int) *shardReader {
-	r := &shardReader{rewriter: w, effect: NewEffect(), ctx: ctx,
+	r := &shardReader{rewriter: w, effect: w.newEffect(), ctx: ctx,
 		tallies:  tallies{spans: w.options.Served},
 		writes:   rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("write-%06d", shard)),
-		defaults: rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", shard)),
-		absent:   rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("absent-%06d", shard))}
-	r.effect.absent = rocks.Spools{r.absent}
+		defaults: rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", shard))}
 	r.effect.writeRecords, r.effect.defaultRecords = rocks.Spools{r.writes},
 		rocks.Spools{r.defaults}
 	return r
@@ -153,11 +151,11 @@ func (r *shardReader) limitMemoryWhenFinished() error {
 func (w *Rewriter) canSpill() bool { return w.spill.Dir != "" }
 
 func (r *shardReader) memoryUsed() int64 {
-	return r.writes.Used() + r.defaults.Used() + r.absent.Used()
+	return r.writes.Used() + r.defaults.Used()
 }
 
 func (r *shardReader) spillRecords() error {
-	for _, s := range []*rocks.Spool{r.writes, r.defaults, r.absent} {
+	for _, s := range []*rocks.Spool{r.writes, r.defaults} {
 		if err := s.Flush(); err != nil {
 			return err
 		}

@@ -3,7 +3,6 @@ package rewrite
 import (
 	"bytes"
 	"errors"
-	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -14,8 +13,6 @@ import (
 // valueChecker finds the rows that would have no readable value after a rewind. A Put without a
 // short value keeps its value in the default column family, where it may be damaged or missing. The
 // caller passes such Puts to check.
-//
-// It also notes the long values of the changed rows (deleted.go), so that no block is read twice.
 type valueChecker struct {
 	store *scan.Store
 	in    *scan.Values
@@ -24,14 +21,12 @@ type valueChecker struct {
 	unchecked []keyrange.Span
 	key       []byte             // the buffer of keyOf
 	effect    *Effect            // gets the results
-	longBytes *atomic.Int64      // of the Rewriter
 	regions   *scan.RegionFinder // nil until a value is lost
 }
 
 // newValueChecker returns a checker for the database keys below upper, which adds to e.
 func (w *Rewriter) newValueChecker(upper []byte, e *Effect) *valueChecker {
-	v := &valueChecker{store: w.store, in: w.store.Values(upper), effect: e,
-		longBytes: &w.longBytes}
+	v := &valueChecker{store: w.store, in: w.store.Values(upper), effect: e}
 	if w.options.Values {
 		v.unchecked = keyrange.Outside(w.store.Unchecked(), w.options.Garbage)
 	}

@@ -19,6 +19,10 @@ import (
 
 // describeRows sets the fields of b about these rows. p is nil if the repair has no plan.
 func (b *Repair) describeRows(fs fsys.FS, t *journal.Tx, p *plan.Plan) {
+	if b.mayBeUnreadable() {
+		b.RowsUnsaved = !t.J.Discarded && keptrows.Exists(fs, t)
+		return
+	}
 	if b.ToTS == 0 {
 		return
 	}
@@ -40,6 +44,11 @@ func (b *Repair) describeRows(fs fsys.FS, t *journal.Tx, p *plan.Plan) {
 	default:
 		b.RowsUnsaved = !t.J.Idle
 	}
+}
+
+// mayBeUnreadable tells whether the repair may be a rewind whose journal or plan is damaged.
+func (b *Repair) mayBeUnreadable() bool {
+	return b.State == "" || b.State == string(journal.Unreadable) || b.Done() && b.ToTS == 0
 }
 
 // Look is the size up to which LookAtRows reads a file. Of a larger one, it compares the size.
@@ -69,6 +78,7 @@ func LookAtRows(fs fsys.FS, dirs []*DirStatus, look Look) (unsaved []*problem.Ro
 			}
 			p := unsaved[i]
 			p.Rows, p.RawEntries = p.Rows || b.RowsUnsaved, max(p.RawEntries, b.RawUnsaved)
+			p.Unreadable = p.Unreadable || b.mayBeUnreadable()
 			p.Dirs, parts[p] = append(p.Dirs, d.Dir), append(parts[p], b)
 		}
 	}

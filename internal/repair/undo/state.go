@@ -80,9 +80,9 @@ type State struct {
 	Coverage Coverage            `json:"-"`
 	Holders  map[string][]string `json:"-"`
 	// Unsaved are the rewinds whose rows only the undo files are known to have.
-	// GCWaitsUntil is when the first of their service safe points expires. Only status sets it.
-	Unsaved      []restart.Rewind `json:"-"`
-	GCWaitsUntil string           `json:"gc_waits_until,omitempty"`
+	Unsaved []restart.Rewind `json:"-"`
+	// HoldsLinks: a repair has Repair.HeldBytes.
+	HoldsLinks bool `json:"-"`
 	// Surveyed are the stores of the repair that have answered, although they were not given.
 	Surveyed []string `json:"-"`
 }
@@ -159,6 +159,9 @@ func StateAt(dirs []*DirStatus, place relocation.Status) State {
 	s.LossSummary = mergeLosses(dirs, r.RepairID)
 	s.HasClusterRepair = r.phase == Done && slices.ContainsFunc(dirs, hasFreshClusterRepair)
 	s.Unread, s.Unsaved = findUnread(dirs), listUnsaved(dirs, r.RepairID)
+	s.HoldsLinks = slices.ContainsFunc(dirs, func(d *DirStatus) bool {
+		return slices.ContainsFunc(d.Repairs, func(b *Repair) bool { return b.HeldBytes > 0 })
+	})
 	s.Pending = r.findPending(s, place)
 	s.Coverage, s.Holders, s.Surveyed = findCoverage(all), findHolders(dirs), listSurveyed(dirs)
 	return s
@@ -171,7 +174,8 @@ func listUnsaved(dirs []*DirStatus, current string) (all []restart.Rewind) {
 		for _, b := range d.Repairs {
 			r := restart.Rewind{RepairID: b.RepairID, T: b.ToTS,
 				File: cmp.Or(b.DeletedRows, plan.DefaultRowsFile(b.ToTS))}
-			if b.RowsUnsaved && (b.DeletedRows == "" || b.RepairID == current) &&
+			if b.RowsUnsaved && !b.mayBeUnreadable() &&
+				(b.DeletedRows == "" || b.RepairID == current) &&
 				!slices.ContainsFunc(all, r.Is) {
 				all = append(all, r)
 			}

@@ -52,10 +52,12 @@ type Repair struct {
 	VoidedRows []string `json:"voided_deleted_rows_files,omitempty"`
 	// SavedFiles and SavedBytes count the undo files. They are hard links: they take space only
 	// after TiKV has deleted its own files.
-	SavedFiles int    `json:"saved_files"`
-	SavedBytes int64  `json:"saved_bytes"`
-	Fenced     bool   `json:"fenced"`
-	Next       string `json:"next,omitempty"`
+	SavedFiles int   `json:"saved_files"`
+	SavedBytes int64 `json:"saved_bytes"`
+	// HeldBytes is the part of SavedBytes that only the deleted rows need.
+	HeldBytes int64  `json:"held_bytes,omitempty"`
+	Fenced    bool   `json:"fenced"`
+	Next      string `json:"next,omitempty"`
 	// Next is the operator's next step as plain text. Advice is the same step in structured form,
 	// so that hosts and flags can still be added to its commands. The command sets both.
 	Advice hint.Message `json:"advice,omitempty"`
@@ -152,6 +154,7 @@ func describeRepair(fs fsys.FS, t *journal.Tx, mark *engine.Fence, newer string)
 		Operations: []Operation{},
 		SavedFiles: len(t.J.Saved),
 		SavedBytes: t.Bytes(),
+		HeldBytes:  t.HeldBytes(),
 		Fenced:     mark != nil && mark.Ours && mark.PlanID == t.J.PlanID,
 	}
 	var record anyRecord

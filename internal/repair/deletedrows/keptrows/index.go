@@ -16,7 +16,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/journal"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -29,14 +28,13 @@ import (
 const (
 	dirName     = "deleted-rows"
 	indexName   = "MANIFEST-rows"
-	indexFormat = 2
+	indexFormat = 3
 	// maxIndexSize is enough for 500,000 replicas on one store.
 	maxIndexSize = 512 << 20
 )
 
 // cfNotes is a column family that TiKV does not have. It maps the database key of a row, without a
-// timestamp, to its newer.Note. That says why the files have no version at T of the row: it did not
-// exist then (AbsentAtT), or that version was unreadable (HiddenByDamage).
+// timestamp, to its newer.Note. That says why the files have no version at T of the row.
 const cfNotes = "notes"
 
 // index describes the directory. Later releases must read it.
@@ -57,17 +55,13 @@ type index struct {
 	LastSeq    uint64 `json:"last_seq"`
 	// Tables are the SSTs of the directory.
 	Tables []table `json:"tables"`
+	// IsLinked tells that most versions are in the saved write-ahead logs, and in the saved SSTs
+	// with the numbers Saved. Blobs has the sizes of the saved blob files, by their numbers.
+	IsLinked bool              `json:"partial,omitempty"`
+	Saved    []uint64          `json:"replaced,omitempty"`
+	Blobs    map[uint64]uint64 `json:"blobs,omitempty"`
 	hashedNotes
-
-	// IsLarge tells that the versions are in the saved write-ahead logs, and in the saved SSTs with
-	// the numbers Saved. Blobs has the sizes of the saved blob files, and Newest the newest
-	// timestamp of other SSTs, by their numbers. Complete has the rows whose previous versions are
-	// in Tables.
-	IsLarge  bool               `json:"partial,omitempty"`
-	Saved    []uint64           `json:"replaced,omitempty"`
-	Blobs    map[uint64]uint64  `json:"blobs,omitempty"`
-	Newest   map[uint64]mvcc.TS `json:"newest,omitempty"`
-	Complete []cluster.Span     `json:"complete,omitempty"`
+	unkeptVersions
 }
 
 type table struct {
@@ -76,6 +70,13 @@ type table struct {
 }
 
 func dirOf(fs fsys.FS, tx *journal.Tx) string { return fs.PathJoin(tx.UndoDir(), dirName) }
+
+// Exists tells whether some undo files may have kept rows. It needs neither their journal nor their
+// plan.
+func Exists(fs fsys.FS, tx *journal.Tx) bool {
+	there, err := fsys.Exists(fs, fs.PathJoin(dirOf(fs, tx), indexName))
+	return there || err != nil
+}
 
 // nameOf returns the name of Tables[i].
 func (x *index) nameOf(i int) string { return fmt.Sprintf("%s-%d.sst", x.Tables[i].CF, i+1) }
@@ -103,6 +104,15 @@ func (x *index) writeJSON(out io.Writer) error {
 	jsonlines.List(w, "replicas", x.Replicas)
 	w.End()
 	return w.Flush()
+}
+
+func readIndex(fs fsys.FS, tx *journal.Tx) (*index, error) {
+	path := fs.PathJoin(dirOf(fs, tx), indexName)
+	content, err := fsys.ReadFile(fs, path, maxIndexSize)
+	if err != nil {
+		return nil, err
+	}
+	return decodeIndex(path, content)
 }
 
 func decodeIndex(path string, content []byte) (*index, error) {

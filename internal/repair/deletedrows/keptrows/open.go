@@ -1,7 +1,6 @@
 package keptrows
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"math"
@@ -11,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
@@ -22,7 +22,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -42,15 +41,22 @@ type Opened struct {
 // The caller must close Opened.Store.
 func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIdent,
 	o scan.Options) (*Opened, error) {
+	if tx.J.Freed {
+		return nil, &errs.Error{Class: errs.ErrPlanMismatch, Op: "read the deleted rows in",
+			Path:   tx.UndoDir(),
+			Reason: "resume has freed the files with these rows, because they were saved or declined",
+			Advice: hint.Say("`status %D` names their deleted-rows file", l.Dir)}
+	}
 	r := &reader{fs: fs, layout: l, tx: tx, paths: map[uint64]string{},
 		files: map[string][]manifest.NewFile{}, walDir: tx.UndoDir()}
 	if err := r.readIndex(ident); err != nil {
 		return nil, err
 	}
-	r.kept = &newer.Kept{AppliedSeq: r.AppliedSeq, IsLarge: r.IsLarge, Complete: r.Complete,
+	r.kept = &newer.Kept{AppliedSeq: r.AppliedSeq, LacksPrevious: r.lacksPrevious(),
+		Complete: r.Complete,
 		Info: &cluster.Info{ClusterID: r.ClusterID, StoreID: r.StoreID, Raw: r.Raw,
 			Replicas: r.Replicas}}
-	if r.IsLarge && !tx.J.Idle {
+	if r.IsLinked && !tx.J.Idle {
 		if err := r.addSavedFiles(); err != nil {
 			return nil, err
 		}
@@ -75,7 +81,7 @@ func Open(fs fsys.FS, l *engine.Layout, tx *journal.Tx, ident raftstate.StoreIde
 	if err != nil {
 		return nil, err
 	}
-	if log := s.DB.Log; r.IsLarge && !r.isBare &&
+	if log := s.DB.Log; r.IsLinked && !r.isBare &&
 		(log.Err() != nil || log.LastSequence < r.LoggedSeq) {
 		return nil, errors.Join(errs.Corruptf(r.walDir, 0,
 			"a saved write-ahead log is damaged or missing"), s.Close())
@@ -120,19 +126,14 @@ type reader struct {
 	walDir string
 }
 
-func (r *reader) readIndex(ident raftstate.StoreIdent) error {
-	path := r.fs.PathJoin(dirOf(r.fs, r.tx), indexName)
-	content, err := fsys.ReadFile(r.fs, path, maxIndexSize)
-	if errors.Is(err, os.ErrNotExist) {
+func (r *reader) readIndex(ident raftstate.StoreIdent) (err error) {
+	if r.index, err = readIndex(r.fs, r.tx); errors.Is(err, os.ErrNotExist) {
 		// The regions are unknown, so the store answers for all keys.
 		r.isBare = true
-		r.index = &index{ClusterID: ident.ClusterID, StoreID: ident.StoreID, IsLarge: true,
+		r.index = &index{ClusterID: ident.ClusterID, StoreID: ident.StoreID, IsLinked: true,
 			AppliedSeq: ikey.MaxSeq, Live: []keyrange.Span{{}},
 			Replicas: []cluster.Replica{{NoApplyState: true, Gaps: "its record is not kept"}}}
 		return nil
-	}
-	if err == nil {
-		r.index, err = decodeIndex(path, content)
 	}
 	return err
 }
@@ -178,30 +179,17 @@ func (r *reader) addSavedFiles() error {
 	return err
 }
 
-// addLevel adds the saved SSTs of a level, and notes the others of the write column family.
+// addLevel adds the saved SSTs of a level.
 func (r *reader) addLevel(cf string, level int, files []*manifest.FileMeta,
 	saved map[string]string) {
-	var unkept []newer.UnkeptSST
 	for _, f := range files {
-		path := saved[manifest.TableName(f.Number)]
-		if path != "" {
+		if path := saved[manifest.TableName(f.Number)]; path != "" {
 			r.files[cf] = append(r.files[cf], manifest.NewFile{Level: level, File: f})
 			r.paths[f.Number] = path
-			continue
 		}
-		newest, isKnown := r.Newest[f.Number]
-		if !isKnown {
-			newest = mvcc.MaxTS
-		}
-		unkept = append(unkept, newer.UnkeptSST{Newest: newest,
-			Start: f.Smallest.User, End: append(bytes.Clone(f.Largest.User), 0)})
 	}
-	switch {
-	case cf != scan.CFWrite || unkept == nil:
-	case level == 0: // its SSTs overlap
-		r.kept.Unkept = slices.AppendSeq(r.kept.Unkept, slices.Chunk(unkept, 1))
-	default:
-		r.kept.Unkept = append(r.kept.Unkept, unkept)
+	if cf == scan.CFWrite && r.lacksPrevious() {
+		r.noteUnkept(level, files)
 	}
 }
 

@@ -10,10 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/sst"
-	"github.com/tikv-repair/tikv-repair/engine/titan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -29,7 +27,7 @@ type output struct {
 	// wanted has the keys of the long values of the current row. Transactions can commit in another
 	// order than they began, so endRow sorts them.
 	wanted [][]byte
-	// skipsSaved leaves out the values that another of the undo files has.
+	// skipsSaved leaves out the values that the saved files have.
 	skipsSaved bool
 
 	atT    *scan.RowProbe
@@ -45,7 +43,7 @@ type openSST struct {
 
 func (w *writer) newOutput() *output {
 	return &output{w: w, ssts: map[string]*openSST{}, atT: w.Store.NewRowProbe(w.T),
-		values: w.Store.Values(scan.SpanOf(nil, nil).End), skipsSaved: w.IsLarge}
+		values: w.Store.Values(scan.SpanOf(nil, nil).End), skipsSaved: w.IsLinked}
 }
 
 func (o *output) open(cf string) (*openSST, error) {
@@ -110,10 +108,8 @@ func (o *output) copyValue(key []byte) error {
 	if keyrange.IsIndexKey(key[1:]) { // the deleted-rows file has no index entries
 		return nil
 	}
-	if o.skipsSaved {
-		if at, _ := o.values.Find(key); at != nil && o.w.isSaved(at) { // Get repeats an error
-			return nil
-		}
+	if o.skipsSaved && !o.w.isInEntries(key) {
+		return nil
 	}
 	k := put(key, o.w.LastSeq+1)
 	value, found, err := o.values.Get(key)
@@ -126,18 +122,10 @@ func (o *output) copyValue(key []byte) error {
 	return o.add(scan.CFDefault, k, value)
 }
 
-// isSaved tells whether the files that a large rewind saves have the value at which a pass stands.
-func (w *writer) isSaved(at *rocks.Pass) bool {
-	e := w.Plan.large
-	if at.Kind() == ikey.KindBlobIndex {
-		if blob, _ := titan.ParseIndex(at.Value()); e.ValueBlobs[blob.File] == 0 {
-			return false
-		}
-	}
-	if f := at.File(); f != nil {
-		return e.ValueSSTs[f.Number] > 0
-	}
-	return at.Seq() <= w.LoggedSeq
+// isInEntries tells whether the log entries may have written a value, so that no file has it.
+func (w *writer) isInEntries(key []byte) bool {
+	isLogged, err := w.Store.DB.CF(scan.CFDefault).LogHolds(key, append(bytes.Clone(key), 0))
+	return w.LastSeq > w.LoggedSeq && (isLogged || err != nil)
 }
 
 // finish makes the SSTs durable. err is the result of the pass.

@@ -1,6 +1,7 @@
 package keptrows
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 
@@ -8,6 +9,8 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/engine/rocks/ikey"
+	"github.com/tikv-repair/tikv-repair/engine/rocks/manifest"
+	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -49,6 +52,37 @@ func (h hashedNotes) upgrade(db *rocks.DB) error {
 		}
 	}
 	return nil
+}
+
+// unkeptVersions are the fields of a large rewind in the formats 1 and 2 (up to release 0.11.0).
+// It has left most previous versions in the store. Newest has the newest timestamp of the SSTs that
+// it has not saved, by their numbers. Complete has the rows whose previous versions are in Tables.
+type unkeptVersions struct {
+	Newest   map[uint64]mvcc.TS `json:"newest,omitempty"`
+	Complete []cluster.Span     `json:"complete,omitempty"`
+}
+
+// lacksPrevious tells whether the undo files are of such a rewind, or bare.
+func (x *index) lacksPrevious() bool { return x.IsLinked && x.Format < 3 }
+
+// noteUnkept notes the SSTs of a level of the write column family that the undo files lack.
+func (r *reader) noteUnkept(level int, files []*manifest.FileMeta) {
+	var unkept []newer.UnkeptSST
+	for _, f := range files {
+		newest, isKnown := r.Newest[f.Number]
+		if !isKnown {
+			newest = mvcc.MaxTS
+		}
+		if r.paths[f.Number] == "" {
+			unkept = append(unkept, newer.UnkeptSST{Newest: newest,
+				Start: f.Smallest.User, End: append(bytes.Clone(f.Largest.User), 0)})
+		}
+	}
+	if level == 0 { // its SSTs overlap
+		r.kept.Unkept = slices.AppendSeq(r.kept.Unkept, slices.Chunk(unkept, 1))
+	} else if unkept != nil {
+		r.kept.Unkept = append(r.kept.Unkept, unkept)
+	}
 }
 
 // storedNote is the Note of any release. Paths is the older form of Files.

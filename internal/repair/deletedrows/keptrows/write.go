@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"syscall"
 
@@ -46,19 +45,19 @@ type Source struct {
 }
 
 // Write completes the undo files durably, unless an earlier run has. After an error it has added
-// nothing.
-func Write(ctx context.Context, from Source, r Request) error {
+// nothing. It returns the files that the repair must hold, by journal.Tx.Hold.
+func Write(ctx context.Context, from Source, r Request) (links []string, _ error) {
 	s := from.Store
 	if r.IsDeclined {
 		if err := AddToNote(s.FS, from.Tx, Note{IsDeclined: true}); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	dir := dirOf(s.FS, from.Tx)
 	if there, err := fsys.Exists(s.FS, s.FS.PathJoin(dir, indexName)); err != nil {
-		return err
+		return nil, err
 	} else if there { // the earlier run may have been killed before this step
-		return errors.Join(fsys.SyncDir(s.FS, dir), fsys.SyncDir(s.FS, from.Tx.UndoDir()))
+		return nil, errors.Join(fsys.SyncDir(s.FS, dir), fsys.SyncDir(s.FS, from.Tx.UndoDir()))
 	}
 	defer progress.Begin(s.FS, "keeping the deleted rows").End()
 	db := s.DB
@@ -66,12 +65,14 @@ func Write(ctx context.Context, from Source, r Request) error {
 		ClusterID: r.Info.ClusterID, StoreID: r.Info.StoreID,
 		APIVersion: int32(s.Ident.APIVersion), Raw: r.Info.Raw, Replicas: r.Info.Replicas,
 		Sufficient: r.Sufficient, LoggedSeq: max(db.State.LastSeq, db.Log.LastSequence),
-		AppliedSeq: from.Rows.AppliedSeq(), LastSeq: db.LastSeq, IsLarge: from.Plan.large != nil}}
+		AppliedSeq: from.Rows.AppliedSeq(), LastSeq: db.LastSeq, IsLinked: from.Plan.linked != nil}}
 	err := w.write()
 	if err != nil {
 		_ = progress.Unrefused(s.FS).RemoveAll(dir) // without its index, it counts as absent anyway
+	} else if w.IsLinked {
+		links = w.listLinks(s, from.Plan.linked)
 	}
-	return err
+	return links, err
 }
 
 // writer is one call of Write.
@@ -96,8 +97,8 @@ func (w *writer) write() error {
 			keyrange.Span{Start: r.State.Region.StartKey, End: r.State.Region.EndKey})
 	}
 	steps := []func(*output) error{w.copyLocks, w.copySchemas, w.copyVersions}
-	if w.IsLarge {
-		steps = []func(*output) error{w.copyLocks, w.copySchemas, w.copyEntries, w.noteAbsentRows}
+	if w.IsLinked {
+		steps = []func(*output) error{w.copyLocks, w.copySchemas, w.copyEntries}
 	}
 	for _, step := range steps {
 		out := w.newOutput()
@@ -105,8 +106,8 @@ func (w *writer) write() error {
 			return err
 		}
 	}
-	if err := w.describeSSTs(); err != nil {
-		return err
+	if w.IsLinked {
+		w.nameFiles(w.Plan.linked)
 	}
 	if err := fsys.SyncDir(fs, w.dir); err != nil {
 		return err
@@ -126,26 +127,6 @@ func (w *writer) write() error {
 		return err
 	}
 	return fsys.SyncDir(fs, w.Tx.UndoDir())
-}
-
-// describeSSTs notes which files the undo files will have, and how new the other SSTs are.
-func (w *writer) describeSSTs() error {
-	if !w.IsLarge {
-		return nil
-	}
-	bounds, err := w.Store.TimeBounds(scan.CFWrite)
-	if err != nil {
-		return err
-	}
-	e := w.Plan.large
-	w.Saved = append(e.ReplacedSSTs(), slices.Sorted(maps.Keys(e.ValueSSTs))...)
-	w.Blobs, w.Newest = e.ValueBlobs, map[uint64]mvcc.TS{}
-	for _, f := range w.Store.DB.CF(scan.CFWrite).Files() {
-		if b := bounds.Of(f.Number); b.Trust && b.Max <= w.T {
-			w.Newest[f.Number] = b.Max
-		}
-	}
-	return nil
 }
 
 // eachRecord calls fn at each record of a stream, and closes the stream.
@@ -188,7 +169,7 @@ func (w *writer) copyLocks(out *output) error {
 			}
 		}
 		if hasData {
-			if err := w.notePrevious(out, row); err != nil {
+			if err := w.keepPrevious(out, row); err != nil {
 				return err
 			}
 		}
@@ -203,17 +184,13 @@ func put(key []byte, seq uint64) ikey.Key {
 	return ikey.Key{User: key, Seq: seq, Kind: ikey.KindPut}
 }
 
-// notePrevious copies the version at T of a row. For a large rewind, it only notes that there is
-// none: GC can make that impossible to tell later.
-func (w *writer) notePrevious(out *output, row []byte) error {
-	if !w.IsLarge {
+// keepPrevious keeps the version at T of a row, by a copy or by links.
+func (w *writer) keepPrevious(out *output, row []byte) error {
+	if !w.IsLinked {
 		return w.copyPrevious(out, row)
 	}
-	_, record, err := out.atT.Find(row)
-	if record == nil && err == nil {
-		return out.addNote(row, newer.AbsentAtT)
-	}
-	return errs.IgnoreUnreadable(err)
+	w.Plan.linked.NoteChanged(row)
+	return nil
 }
 
 // copyPrevious copies the version that a reader at T finds in a row, if any.
@@ -277,7 +254,7 @@ func (w *writer) copyVersions(out *output) error {
 
 // copySchemas copies TiDB's schema at T, in each keyspace.
 func (w *writer) copySchemas(out *output) error {
-	out.skipsSaved = false // the undo files link only deleted values
+	out.skipsSaved = false // the undo files link only the files of changed rows
 	keyspaces, err := w.Store.Keyspaces()
 	if err != nil {
 		return err
@@ -294,7 +271,6 @@ func (w *writer) copySchemas(out *output) error {
 			if err := w.copyRows(out, in, true); err != nil {
 				return err
 			}
-			w.Complete = append(w.Complete, keys)
 		}
 	}
 	return nil
@@ -310,7 +286,7 @@ func (w *writer) copyEntries(out *output) (err error) {
 	var current []byte
 	copyRecord := func(k ikey.Key, value []byte) error {
 		row, commit, isTxn := mvcc.SplitKey(k.User)
-		if !isTxn || commit <= w.T || k.Kind != ikey.KindPut {
+		if !isTxn || k.Kind != ikey.KindPut {
 			return out.add(scan.CFWrite, k, value)
 		}
 		if !bytes.Equal(row, current) {
@@ -318,9 +294,9 @@ func (w *writer) copyEntries(out *output) (err error) {
 			if err := out.endRow(); err != nil {
 				return err
 			}
-			if err := w.notePrevious(out, row); err != nil {
-				return err
-			}
+		}
+		if commit > w.T {
+			w.Plan.linked.NoteChanged(row)
 		}
 		return out.addVersion(row, k, value)
 	}
@@ -331,14 +307,4 @@ func (w *writer) copyEntries(out *output) (err error) {
 		}
 	}
 	return errors.Join(err, in.Err(), in.Close())
-}
-
-// noteAbsentRows notes which rows of the versions in the saved files did not exist at T.
-func (w *writer) noteAbsentRows(out *output) error {
-	return w.Plan.large.EachAbsentRow(func(row []byte) error {
-		if err := w.checkInterrupt(); err != nil {
-			return err
-		}
-		return out.addNote(row, newer.AbsentAtT)
-	})
 }

@@ -20,11 +20,12 @@ type Kept struct {
 	AppliedSeq uint64
 	// NoteOf returns the note of a row, by its database key without a timestamp.
 	NoteOf func(row []byte) (Note, error)
-	// IsLarge tells that previous versions may be missing, except in Complete. They were then in
-	// the SSTs of Unkept. Each list of SSTs is sorted.
-	IsLarge  bool
-	Complete []cluster.Span
-	Unkept   [][]UnkeptSST
+	// LacksPrevious is for the large rewinds of releases up to 0.11.0, and for bare undo files.
+	// Their previous versions may be missing, except in Complete. These were then in the SSTs of
+	// Unkept. Each list of SSTs is sorted.
+	LacksPrevious bool
+	Complete      []cluster.Span
+	Unkept        [][]UnkeptSST
 }
 
 // UnkeptSST is an SST that the rewind has left in the store. It has no version after Newest.
@@ -38,7 +39,7 @@ type Note string
 
 // The notes. Undo files store them.
 const (
-	AbsentAtT      Note = "absent" // the row had no value at T
+	AbsentAtT      Note = "absent" // the row had no value at T; needs LacksPrevious
 	HiddenByDamage Note = "hidden" // damage has hidden its version at T
 )
 
@@ -68,7 +69,7 @@ func (k *Kept) correctPrevious(row *newerRow, found *cluster.Row) error {
 	switch isAbsent := note == AbsentAtT; {
 	case note == HiddenByDamage:
 		*found = cluster.Row{Key: row.user, Err: errHidden}
-	case !k.IsLarge || keyrange.HasKey(k.Complete, row.key):
+	case !k.LacksPrevious || keyrange.HasKey(k.Complete, row.key):
 	case !isAbsent && (found.Err != nil || k.mayLack(row.key, found.CommitTS)):
 		*found = cluster.Row{Key: row.user, Deleted: true, CommitTS: placeholder}
 	case isAbsent || found.Key == nil:

@@ -14,8 +14,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// This file looks up the rows at T in a cluster that was rewound to T, and may have served since.
-// Each row comes from the store that has its best replica now.
+// This file completes undo files with Kept.LacksPrevious. It looks up the rows at T in a cluster
+// that was rewound to T, and may have served since. Each row comes from the store that has its best
+// replica now.
 //
 // GC deletes a version only if a newer one is not after the safe point. It can leave an older one
 // behind, or nothing at all. So if the safe point has passed T, a result is proven only if it is a

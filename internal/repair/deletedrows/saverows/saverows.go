@@ -1,6 +1,6 @@
 // Package saverows writes the deleted-rows file after a rewind, from its undo files. It opens these
 // as stores (package keptrows), and then runs the code that saves the rows during a rewind (package
-// deletedrows). Previous versions that the undo files are missing come from the repaired stores.
+// deletedrows).
 package saverows
 
 import (
@@ -87,7 +87,8 @@ func (r *Result) Err() error {
 	case r.UnreadableLines > 0:
 		e.Reason = "unreadable or before_unreadable marks " +
 			humanize.Plural(r.UnreadableLines, "line", "lines") + " with a destroyed value"
-		e.Advice = hint.Words("if you have left out a store, pass its directory, too")
+		e.Advice = hint.Say("if you have left out a store, pass its directory, too. With " +
+			"before_unreadable, the restored row is damaged as well: `check DIR…` names its repair")
 	case r.DisputedLines > 0:
 		e.Reason = "disputed marks " + humanize.Plural(r.DisputedLines, "line", "lines") +
 			" in which the replicas contradict each other"
@@ -250,15 +251,15 @@ func (s *saver) write(ctx context.Context) (err error) {
 		Memory: s.Memory, Previous: &newer.Previous{T: r.ToTS},
 		CountOptions: deletedrows.CountOptions{T: r.ToTS, InTurn: s.Threads == 1, FromUndo: true,
 			ListAll: true, SizeLimit: deletedrows.SampleBytes, ComparesValues: true,
-			ComparesPrevious: s.files[0].Note.ComparesPrevious, Vote: s.files[0].Note.Vote}}
-	job.Previous.MayDiffer = job.ComparesPrevious
+			ComparesPrevious: true, Vote: s.files[0].Note.Vote}}
+	job.Previous.MayDiffer = job.Note.ComparesPrevious
 	if len(r.MissingStores) > 0 {
 		job.Doubts = append(job.Doubts, deletedrows.OtherStores)
 	}
 	if len(r.BareStores) > 0 {
 		job.Doubts = append(job.Doubts, deletedrows.Unlisted)
 	}
-	if slices.ContainsFunc(s.files, func(u *undoFiles) bool { return u.IsLarge }) {
+	if slices.ContainsFunc(s.files, func(u *undoFiles) bool { return u.LacksPrevious }) {
 		if err := s.openRepaired(ctx, job); err != nil {
 			return err
 		}

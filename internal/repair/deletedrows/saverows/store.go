@@ -18,7 +18,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
-	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -43,16 +42,15 @@ type store struct {
 // undoFiles describes the undo files of a rewind on one store.
 type undoFiles struct {
 	StoreID uint64
-	// IsBare and Sufficient are those of keptrows.Opened, IsLarge that of newer.Kept.
-	IsBare, IsLarge bool
-	Sufficient      []cluster.Span
+	// IsBare and Sufficient are those of keptrows.Opened, LacksPrevious that of newer.Kept.
+	IsBare, LacksPrevious bool
+	Sufficient            []cluster.Span
 	// HasChanged: TiKV or another repair has changed the store since.
 	HasChanged, IsEncrypted bool
 
-	// The other fields come from the plan. Until is the end of the time that the rewind deletes.
+	// The other fields come from the plan.
 	Note           plan.RowsNote
 	Stores, Failed []uint64
-	Until          mvcc.TS
 	RawEntries     int64
 }
 
@@ -77,7 +75,7 @@ func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
 	}
 	s.local.Defer(s.kept.Store.Close)
 	u := &undoFiles{StoreID: record.StoreID, IsBare: s.kept.IsBare, Sufficient: s.kept.Sufficient,
-		IsLarge: s.kept.Kept.IsLarge, HasChanged: s.tx.Check() != nil,
+		LacksPrevious: s.kept.Kept.LacksPrevious, HasChanged: s.tx.Check() != nil,
 		IsEncrypted: layout.Encrypted}
 	return u, s.describePlan(u)
 }
@@ -90,7 +88,7 @@ func (s *store) describePlan(u *undoFiles) error {
 	if err != nil { // the first release has rewound a single store without a plan
 		p = &plan.Plan{Alone: true}
 	}
-	u.Failed, u.Until, u.RawEntries = p.FailedStores, p.Floors.TSO, p.DeletedRawEntries()
+	u.Failed, u.RawEntries = p.FailedStores, p.DeletedRawEntries()
 	u.Note = *cmp.Or(p.RowsNote, &plan.RowsNote{Doubts: deletedrows.FindDoubts(p, false),
 		ComparesPrevious: true})
 	for _, part := range p.Stores {

@@ -13,11 +13,11 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tidb"
 )
 
-// This file finds out how far the repaired stores still have the rows of T.
+// This file is for undo files with newer.Kept.LacksPrevious. It finds out how far the repaired
+// stores still have the rows of T.
 
 // openRepaired lets a job find the previous versions in the repaired stores.
 func (s *saver) openRepaired(ctx context.Context, job *deletedrows.Job) error {
@@ -42,9 +42,8 @@ func (s *saver) openRepaired(ctx context.Context, job *deletedrows.Job) error {
 		}
 	}
 	// A later rewind to an earlier time has deleted previous versions.
-	isDeeper := func(r scan.Rewind) bool { return r.T < job.T && r.Until > s.files[0].Until }
-	if slices.ContainsFunc(c.Members,
-		func(m *cluster.Member) bool { return slices.ContainsFunc(m.Rewinds, isDeeper) }) {
+	if slices.ContainsFunc(later,
+		func(l *loss.Summary) bool { return l.Deleted != nil && l.Deleted.T < job.T }) {
 		return nil
 	}
 	job.Previous.Cluster, job.Previous.Lost = c, listLostKeys(later, job.T)
@@ -52,8 +51,7 @@ func (s *saver) openRepaired(ctx context.Context, job *deletedrows.Job) error {
 	return err
 }
 
-// findSafePoint returns the value of Previous.SafePoint. While resume holds GC, PD and mysql.tidb
-// have at most T. But that hold expires, and a cluster can start without resume.
+// findSafePoint returns the value of Previous.SafePoint.
 func (s *saver) findSafePoint(ctx context.Context, c *cluster.Cluster) (mvcc.TS, error) {
 	if len(c.Members) == len(s.files) &&
 		!slices.ContainsFunc(s.files, func(u *undoFiles) bool { return u.HasChanged }) {

@@ -13,8 +13,8 @@ import (
 )
 
 // resumeAndCollect lets resume write the deleted-rows file, on a copy of the disks that has none.
-// As soon as TiKV has started, applications overwrite all its rows, and an hour later GC goes as
-// far as PD allows. The file must still be want. file is a match of printedRowsFile, or nil.
+// As soon as TiKV has started, applications overwrite all its rows, and GC runs an hour later.
+// The file must still be want, and the links free. file is a match of printedRowsFile, or nil.
 func (p *person) resumeAndCollect(want []byte, file []string) {
 	mem, runs := clone(p.t, p.mem), p.runs
 	if file != nil {
@@ -42,7 +42,7 @@ func (p *person) resumeAndCollect(want []byte, file []string) {
 			unserved, s.stderr)
 	case !bytes.Equal(store{p.t, mem, ""}.read(name[1]), want):
 		p.find(wrongLaterFile, "the file of resume differs from that of deleted-rows")
-	case len(pd.Services()) > 0:
-		p.find(badLaterSaving, "GC still waits for the file: %+v", pd.Services())
+	case p.runOn(mem, 0, append([]string{"status", "--json"}, p.dirs()...)).says(`"held_bytes"`):
+		p.find(badLaterSaving, "the undo files still hold files of the stores")
 	}
 }
