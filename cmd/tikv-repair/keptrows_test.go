@@ -11,6 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
 	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -112,6 +114,33 @@ func TestRewindCopiesNoLongValues(t *testing.T) {
 		if !bytes.Equal(later, s.file("/now.jsonl")) {
 			t.Error(name, ": the later file differs")
 		}
+	}
+}
+
+// Of the old SSTs, a quick rewind reads only a sample. That must show the share of the new rows.
+func TestQuickRewindReadsNoOldRows(t *testing.T) {
+	fixtures.Long(t)
+	const oldRows, size, changed = 400_000, 200, 20_000
+	s, reset := laterSite(t)
+	s.addVersions(6, 10, oldRows, 0, 2, size)
+	s.addVersions(5, s.afterEnd(), changed, 0, 2*oldRows/changed, size)
+	s.addVersions(4, s.afterEnd()+2, changed, 2*oldRows, 1, size)
+	start, reads := s.clone(t), 0
+	s.inject = func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileReadAt && path.Ext(op.Path) == ".sst" {
+			reads++
+		}
+		return nil
+	}
+	quick := s.runRewind(reset + " --quick --threads 1").Loss.Logical
+	full := start.runRewind(reset + " --deleted-rows /now.jsonl").Loss.Logical
+	got, want := quick.RowsNow-quick.RowsAtT, full.RowsNow-full.RowsAtT
+	if reads > 500 || quick.Rows != full.Rows || got < want*8/10 || got > want*12/10 {
+		t.Errorf("%d reads; %d of %d changed rows are new, in truth %d of %d", reads, got,
+			quick.Rows, want, full.Rows)
+	}
+	if !bytes.Equal(s.file(s.saveLater(0, s.dirs...).File), start.file("/now.jsonl")) {
+		t.Error("the later file differs")
 	}
 }
 

@@ -64,7 +64,7 @@ type Counts struct {
 	IndexNow int64 `json:"index_entries_now,omitempty"`
 	IndexAtT int64 `json:"index_entries_at_t,omitempty"`
 	// Estimated: RowsNow and RowsAtT count the rows in old SSTs by the properties of the SSTs.
-	// Their difference is exact.
+	// With --quick, their difference comes from a sample.
 	Estimated      bool  `json:"rows_estimated,omitempty"`
 	LocksCommitted int64 `json:"locks_committed"`
 	LocksRemoved   int64 `json:"locks_removed"`

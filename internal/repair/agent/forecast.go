@@ -29,7 +29,7 @@ func forecastFromJob(s *scan.Store, j Job, damageSearched bool) {
 	if j.Rewinds {
 		readsValues := j.Reading != ReadAll && !j.Quick // ReadAll has checked them already
 		t := expectedT(s, j)
-		left += rewrite.BytesToRead(s, t, readsValues) + regionWorkWithoutLogs(s)
+		left += rewrite.BytesToRead(s, t, j.Quick, readsValues) + regionWorkWithoutLogs(s)
 		rewritten = newerBytes(s, t)
 		// The reports for the choice of T, and those for the plan, go through the last minutes.
 		recent := mvcc.FromTime(t.Time().Add(-5*time.Minute), false)
@@ -49,7 +49,7 @@ func (sc *storeChange) forecastFromPlan(o *Options) {
 	if sc.Change != nil {
 		rewritten := sc.damagedBytes()
 		if sc.storePlan.Rewind {
-			left = rewrite.BytesToRead(s, sc.plan.ToTS, sc.readsAllValues())
+			left = rewrite.BytesToRead(s, sc.plan.ToTS, sc.quick, sc.readsAllValues())
 			rewritten += newerBytes(s, sc.plan.ToTS)
 		}
 		left += changeWork(s, rewritten, o.DryRun)
@@ -104,7 +104,7 @@ func regionWorkWithoutLogs(s *scan.Store) int64 { return regionWork(s) / 2 }
 // leaves them to the command deleted-rows.
 func (sc *storeChange) keptRowsWork() int64 {
 	if e := sc.Change.Effect; sc.storePlan.Rewind && !e.IsLarge() {
-		return sc.Change.SSTs.BytesToLookUp(e)
+		return e.BytesToLookUp()
 	}
 	return 0
 }

@@ -51,8 +51,8 @@ func loadOf(s *scan.Store, j Job, threads int) Load {
 		l.Quick = l.All
 	} else if j.Rewinds {
 		compared := int64(float64(l.All) * comparedShare(s, j))
-		const readsValues = false
-		l.Quick = min(l.All, rewrite.BytesToRead(s, expectedT(s, j), readsValues)+compared)
+		const quick, readsValues = true, false
+		l.Quick = min(l.All, rewrite.BytesToRead(s, expectedT(s, j), quick, readsValues)+compared)
 	}
 	return l
 }

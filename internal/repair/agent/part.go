@@ -49,7 +49,7 @@ type storeChange struct {
 	threads   int
 	memory    int64
 	heal      *salvage.Plan // nil: no file is damaged
-	quick     bool          // do not read the values at T
+	quick     bool          // do not read the rows at T
 	// raftLost: a raft directory that is missing is lost for good.
 	raftLost bool
 	// noPrompt: nobody waits for the preview, so a rewind may write SSTs while it reads.

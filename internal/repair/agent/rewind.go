@@ -30,7 +30,7 @@ func (sc *storeChange) planRewind(ctx context.Context, o *Options) error {
 	}
 	opts := sc.rewriteOptions(sc.plan.ToTS, o)
 	opts.Values, opts.Served = sc.mustCheckValues(), servedSpans(sc.plan, sc.Store)
-	opts.Garbage = sc.plan.Garbage
+	opts.Garbage, opts.Quick = sc.plan.Garbage, sc.quick
 	knownProblems, err := sc.problemsBeforeReading()
 	if err != nil {
 		return err

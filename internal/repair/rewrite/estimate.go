@@ -114,8 +114,9 @@ func (w *Rewriter) logChanges(e *Effect) (bool, error) {
 // lookupBytes is what the lookup of a key reads: a block of TiKV's default size.
 const lookupBytes = 32 << 10
 
-// BytesToRead estimates how much Read reads for a rewind to t. values is Options.Values.
-func BytesToRead(s *scan.Store, t mvcc.TS, values bool) (n int64) {
+// BytesToRead estimates how much Read reads for a rewind to t. quick and values are those of
+// Options.
+func BytesToRead(s *scan.Store, t mvcc.TS, quick, values bool) (n int64) {
 	ssts, _ := describeSSTs(s) // the rewind will meet this error
 	settled, files := settledSSTs(ssts, t), s.DB.CF(scan.CFWrite).Files()
 	if len(settled) == 0 {
@@ -125,16 +126,18 @@ func BytesToRead(s *scan.Store, t mvcc.TS, values bool) (n int64) {
 		return s.SSTBytes(scan.CFWrite)
 	}
 	// Each changed row costs a lookup in the settled SSTs, until all blocks near them are read.
-	var rows float64
+	rows := estimateChanged(ssts, t)
 	var changed []keyrange.Span
 	for i, f := range ssts {
 		if !settled[f.number] {
 			n += int64(files[i].Size)
 		}
-		if f.Trust && f.Max > t { // assume that its versions are evenly spread in time
-			rows += float64(f.Rows) * float64(f.Max-max(f.Min, t)+1) / float64(f.Max-f.Min+1)
+		if f.Trust && f.Max > t {
 			changed = append(changed, keysOf(files[i]))
 		}
+	}
+	if quick {
+		return n
 	}
 	changed = keyrange.Union(changed)
 	addLookups := func(cf string, isLookedUp func(number uint64) bool) {
@@ -155,11 +158,6 @@ func keysOf(f rocks.LevelFile) keyrange.Span {
 	return keyrange.Span{Start: f.Smallest.User, End: append(slices.Clip(f.Largest.User), 0)}
 }
 
-// BytesToLookUp estimates how much is read to find the previous versions of the changed rows once
-// more, with their values. e is the result of Read.
-func (w *Rewriter) BytesToLookUp(e *Effect) int64 {
-	if w.store.RemembersLookups() {
-		return 0
-	}
-	return min(e.RowsChanged*lookupBytes, e.bytesRead)
-}
+// BytesToLookUp estimates how much is read to find the previous versions of the changed rows, with
+// their values.
+func (e *Effect) BytesToLookUp() int64 { return min(e.RowsChanged*lookupBytes, e.RowFileBytes()) }

@@ -461,6 +461,17 @@ func TestLogicalPassShortcuts(t *testing.T) {
 				t.Fatalf("%s (-all tables +without %v):\n%s", what, aside.settled, d)
 			}
 			count["settled"] += len(aside.settled)
+			// A quick pass only estimates the rows, but must write the same.
+			aside.options.Quick, aside.guessesPerLookup = true, 3
+			quick, err := aside.logicalPass(ctx)
+			if err != nil {
+				t.Fatalf("%s: %v", what, err)
+			}
+			exact, guessed := withoutCounts(told(t, want)), withoutCounts(told(t, quick))
+			guessed["rows lost"] = exact["rows lost"]
+			if d := gocmp.Diff(exact, guessed); d != "" {
+				t.Fatalf("%s (-all tables +quick without %v):\n%s", what, aside.settled, d)
+			}
 			is := told(t, got)
 			if d := gocmp.Diff(told(t, want), is); d != "" {
 				t.Fatalf("%s (-record by record +with shortcuts):\n%s", what, d)

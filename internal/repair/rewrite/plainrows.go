@@ -12,7 +12,7 @@ import (
 //
 // Most rows are "plain": this path can handle them. A row is not plain in these cases:
 //   - It has a gc_fence above T, a blob index, or a record that does not decode.
-//   - It has a record above T, and a skipped SST may have older versions of it.
+//   - It has a record above T, and the pass reads its older versions in the skipped SSTs.
 
 // handlePlainRows handles the next rows as long as they are plain, and until r.rows reaches limit.
 func (r *shardReader) handlePlainRows(limit int) (err error) {
@@ -46,7 +46,7 @@ func (r *shardReader) handlePlainRow(row []rocks.Part, prefix []byte) (handled b
 	if !changed {
 		return true, r.countRow(prefix, &atT, &atT, changed)
 	}
-	if r.skipsSSTs() {
+	if r.joinsSSTs() {
 		return false, nil
 	}
 	r.beginRow(prefix)

@@ -42,6 +42,9 @@ type Options struct {
 	// ReadAll makes Read read the "settled" SSTs, too. These have only old records, and Read
 	// usually skips them.
 	ReadAll bool
+	// Quick makes Read skip the settled SSTs even for the changed rows, apart from a sample. It
+	// excludes Values.
+	Quick bool
 	// Memory is the maximum memory of the passes, in bytes; 0 means no limit. Records that do not
 	// fit are written into the spill directory, which has the store's temporary files.
 	Memory int64
@@ -87,6 +90,8 @@ type Rewriter struct {
 	// all three.
 	settled                    map[uint64]bool
 	settledRows, settledServed int64
+	// guessesPerLookup is the number of changed rows for which one of that sample stands.
+	guessesPerLookup int64
 
 	rawV2            bool // the store uses API V2, so it may have raw entries; set by New
 	withStaleTSProps bool // new SSTs get the stale-version properties

@@ -40,7 +40,9 @@ func (r *shardReader) handleNextRow() error {
 	r.lastKey = r.lastKey[:0]
 	// The iterator usually skips SSTs that are too old for the rewind to change. But they may have
 	// older versions of this row. Join includes these SSTs, and Leave excludes them again.
-	r.records.Join(r.row)
+	if r.joinsSSTs() {
+		r.records.Join(r.row)
+	}
 	for r.records.Valid() && bytes.HasPrefix(r.records.User(), r.row) {
 		handle := r.handleRecord
 		if len(r.records.User()) != len(r.row)+timestampBytes {
@@ -53,7 +55,9 @@ func (r *shardReader) handleNextRow() error {
 			return err
 		}
 	}
-	r.records.Leave()
+	if r.joinsSSTs() {
+		r.records.Leave()
+	}
 	if err := r.records.Err(); err != nil {
 		return err
 	}
@@ -64,9 +68,9 @@ func (r *shardReader) handleNextRow() error {
 }
 
 // rememberPrevious tells the store the version at T of the current row, if the deleted-rows file
-// will need it.
+// will need it, and the pass has seen all its versions.
 func (r *shardReader) rememberPrevious(commit mvcc.TS, record []byte) {
-	if r.removedData && countIfIndex(r.row) == 0 {
+	if r.removedData && countIfIndex(r.row) == 0 && r.joinsSSTs() {
 		r.rewriter.store.RememberVersion(r.row, r.rewriter.options.T, commit, record)
 	}
 }
@@ -90,10 +94,10 @@ func (r *shardReader) handleRecord() error {
 	if r.records.Kind() != ikey.KindPut {
 		// The other kinds are RocksDB's deletions, which are never visible, and KindBlobIndex, a
 		// pointer into a Titan blob file.
-		if visible {
-			return r.blobError()
+		if visible, err := r.confirm(visible); !visible {
+			return err
 		}
-		return nil
+		return r.blobError()
 	}
 	if !above {
 		return r.handleKeptRecord(key, ts, visible)
@@ -108,6 +112,12 @@ func (r *shardReader) handleRecord() error {
 func (r *shardReader) handleKeptRecord(key []byte, ts mvcc.TS, visible bool) error {
 	var write mvcc.Peeked
 	err := r.peek(&write, key, r.records.Value())
+	if err != nil || write.GCFence > r.rewriter.options.T {
+		var lookupErr error
+		if visible, lookupErr = r.confirm(visible); lookupErr != nil {
+			return lookupErr
+		}
+	}
 	if err != nil && !visible {
 		return nil // mend has deleted it
 	}
@@ -126,6 +136,17 @@ func (r *shardReader) handleKeptRecord(key []byte, ts mvcc.TS, visible bool) err
 		r.clearGCFence(write, visible)
 	}
 	return nil
+}
+
+// confirm tells whether the current record is visible, given the result of trackVisibility. A quick
+// pass has not seen the settled SSTs, in which a newer record may hide it. So this costs a lookup,
+// and is for the rare records whose visibility changes the result.
+func (r *shardReader) confirm(visible bool) (bool, error) {
+	if !visible || !r.guessesRows() {
+		return visible, nil
+	}
+	value, _, there, err := r.rewriter.store.DB.CF(scan.CFWrite).Get(r.records.User())
+	return there && bytes.Equal(value, r.records.Value()), err
 }
 
 // handleNonTxnKey handles a record whose key is not transactional. It is an error until mend has
@@ -228,6 +249,14 @@ func countIfIndex(row []byte) int64 {
 // With Options.Values, countRow also checks that the long value at T is readable; atT.Start is 0 if
 // there is none. If the pass skips old SSTs, it checks only changed rows.
 func (r *shardReader) countRow(row []byte, now, atT *mvcc.Reading, changed bool) error {
+	if changed && !atT.Ended && r.guessesRows() {
+		exists, err := r.guessExisted(row)
+		if err != nil {
+			return err
+		}
+		atT.Ended, atT.Found = exists, exists
+		now.Found = now.Found || exists && !now.Ended
+	}
 	t := r.tallies.of(row)
 	if now.Found {
 		t.RowsNow++
@@ -246,6 +275,16 @@ func (r *shardReader) countRow(row []byte, now, atT *mvcc.Reading, changed bool)
 		return nil
 	}
 	return r.values.check(row, atT.Start)
+}
+
+// guessExisted is for a changed row whose version at T can only be in a settled SST. It looks up a
+// sample of these rows, and gives the others the result of the last lookup.
+func (r *shardReader) guessExisted(row []byte) (_ bool, err error) {
+	if r.guessed%r.rewriter.guessesPerLookup == 0 {
+		r.hasExisted, err = r.rowsAtT.Exists(row)
+	}
+	r.guessed++
+	return r.hasExisted, err
 }
 
 func (r *shardReader) step() error {

@@ -24,13 +24,12 @@ import (
 // row, which exists at that moment. Source: tikv src/storage/txn/actions/check_txn_status.rs
 // (make_rollback), src/storage/mvcc/reader/reader.rs (get_txn_commit_record), master.
 //
-// So a row with a gc_fence newer than T also has a version newer than T, or its tombstone. The
-// rewind meets that record in another file, and then reads the entire row, from settled SSTs too.
+// Another tool can delete that next version, and leave the gc_fence. So an SST is searched unless
+// one of two facts rules out a gc_fence newer than T: see settledSSTs.
 //
-// That fails only if something else has removed the version without a trace. For example, tikv-ctl
-// reset-to-version deletes it, and a compaction drops the tombstone. The gc_fence then hides the
-// row already, and the rewind should bring it back. So an SST is searched unless one of two facts
-// rules such a gc_fence out: see settledSSTs.
+// Without Options.Quick, the rewind does not rely on these facts while the next version or its
+// tombstone exists. It meets that record in another file, and then reads the entire row, from
+// settled SSTs too.
 
 // These times are in seconds.
 const (
@@ -120,6 +119,9 @@ func (w *Rewriter) findSettled() error {
 	if w.settled = settledSSTs(ssts, w.options.T); len(w.settled) == 0 {
 		return err
 	}
+	const sample = 64 // lookups
+	changed := int64(estimateChanged(ssts, w.options.T)) + int64(db.CF(scan.CFWrite).Log().Len())
+	w.guessesPerLookup = max(1, changed/int64(limits.Of(sample)))
 	var all, served []sstFacts
 	share := w.servedShare()
 	for i, f := range db.CF(scan.CFWrite).Files() {
@@ -131,6 +133,17 @@ func (w *Rewriter) findSettled() error {
 	}
 	w.settledRows, w.settledServed = rowsOf(all), rowsOf(served)
 	return nil
+}
+
+// estimateChanged returns about how many rows of some SSTs have a version after t. It assumes that
+// the versions of each SST are evenly spread in time.
+func estimateChanged(ssts []sstFacts, t mvcc.TS) (rows float64) {
+	for _, f := range ssts {
+		if f.Trust && f.Max > t {
+			rows += float64(f.Rows) * float64(f.Max-max(f.Min, t)+1) / float64(f.Max-f.Min+1)
+		}
+	}
+	return rows
 }
 
 // servedShare returns a function that estimates which fraction of an SST's rows is served. The
@@ -175,7 +188,7 @@ func rowsOf(ssts []sstFacts) (rows int64) {
 
 // addSettled corrects the row counts for the settled SSTs, which have about this many rows.
 // Rewriter.Read may have counted the same rows in other SSTs. So RowsAtT is only raised to rows, if
-// it is lower. RowsNow grows by the same number, so the difference of the two stays exact.
+// it is lower. RowsNow grows by the same number, so the difference of the two stays.
 func (t *Tally) addSettled(rows int64) {
 	if more := rows - t.RowsAtT; more > 0 {
 		t.RowsNow += more

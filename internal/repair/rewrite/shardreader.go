@@ -39,6 +39,11 @@ type shardReader struct {
 	rowTable   *TableTally
 	lastKey    []byte // user key in the last call of trackVisibility
 
+	// These are for guessExisted.
+	rowsAtT    *scan.RowProbe
+	guessed    int64
+	hasExisted bool
+
 	// Progress.
 	rows              int // handled so far
 	unreportedRecords int
@@ -47,6 +52,7 @@ type shardReader struct {
 
 func (w *Rewriter) newShardReader(ctx context.Context, shard int) *shardReader {
 	r := &shardReader{rewriter: w, effect: w.newEffect(), ctx: ctx,
+		rowsAtT:  w.store.NewRowProbe(w.options.T),
 		tallies:  tallies{spans: w.options.Served},
 		writes:   rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("write-%06d", shard)),
 		defaults: rocks.NewSpool(w.store.FS, w.spill, fmt.Sprintf("default-%06d", shard))}
@@ -95,6 +101,11 @@ func (r *shardReader) open(lower, upper []byte) (err error) {
 // skipsSSTs tells whether r.records leaves out settled SSTs.
 func (r *shardReader) skipsSSTs() bool { return !r.records.ReadsAll() }
 
+// joinsSSTs tells whether the pass reads the changed rows from these SSTs, too. guessesRows tells
+// whether it leaves them unread.
+func (r *shardReader) joinsSSTs() bool   { return r.skipsSSTs() && !r.rewriter.options.Quick }
+func (r *shardReader) guessesRows() bool { return r.skipsSSTs() && r.rewriter.options.Quick }
+
 // handleSomeRows takes the fast path for as many rows as possible, and then the slow path for one
 // row. Each row raises r.rows, at most to limit.
 func (r *shardReader) handleSomeRows(limit int) error {
@@ -115,7 +126,7 @@ func (r *shardReader) finish(readErr error) error {
 		// An SST that the follower is writing may reach beyond the shard. Give it the rest.
 		r.records.FollowRest()
 	}
-	err := cmp.Or(readErr, r.records.Close(), r.values.in.Close())
+	err := cmp.Or(readErr, r.records.Close(), r.values.in.Close(), r.rowsAtT.Close())
 	r.tallies.addTo(r.effect)
 	r.effect.bytesRead = r.reportedBytes
 	r.effect.changed, r.effect.logChanged = r.records.Touched(), r.records.LogTouched()

@@ -22,7 +22,7 @@ type Tally struct {
 	RowsAtT         int64   // rows that a reader finds at T, without LocksCommitted
 	IndexNow        int64   // the index entries among RowsNow, without those of an estimate
 	IndexAtT        int64   // the same for RowsLeft
-	Estimated       bool    // RowsNow and RowsAtT include an estimate; their difference is exact
+	Estimated       bool    // RowsNow and RowsAtT include an estimate
 	Below           bool    // some row has a version at or below T
 	Oldest, Newest  mvcc.TS // of the removed versions; 0 without any
 	LocksCommitted  int64
