@@ -39,7 +39,12 @@ func (p *person) judgePastedRepair(before, after screen) {
 // judgeTypedRepair demands that check wants no repair after a recover that has read all data. That
 // is the one of the operator, who is p or a twin.
 func (p *person) judgeTypedRepair(operator *person) {
-	if open := operator.openErrors(operator.check()); len(open) > 0 {
+	open := operator.openErrors(operator.check())
+	if slices.Contains(operator.forced, "unreadable-rows") { // a rewind's name for this error
+		open = slices.DeleteFunc(open,
+			func(line string) bool { return strings.HasPrefix(line, "error lost-value,") })
+	}
+	if len(open) > 0 {
 		p.find(circle, "%s", strings.Join(open, "; "))
 	}
 }
