@@ -106,3 +106,7 @@ func TestApplyRefusesDamageThatItMeets(t *testing.T) {
 }
 
 func TestSeedOfAWrongSequenceThatResetMeets(t *testing.T) { simulatePinned(t, "young:2819/2") }
+
+func TestSeedOfABadLockThatResetMeets(t *testing.T) {
+	simulatePinned(t, "young:nolull:12601058/3")
+}

@@ -137,13 +137,16 @@ func (d *driver) adviseOnDamage(err error) error {
 }
 
 // hasBetterAdvice tells whether damage has a cure of its own: to mount the raft directory, to use a
-// newer tool, or to delete a record that does not decode.
+// newer tool, or to delete a record that does not decode. That last cure counts only if it is the
+// advice that the operator would see.
 func hasBetterAdvice(err error) bool {
+	isShown := true
 	for e := (*errs.Error)(nil); errors.As(err, &e); err = e.Err {
 		isBadRecord := errors.Is(e.Class, errs.ErrMendable) && e.Key != nil
-		if isBadRecord || errors.Is(e, errs.ErrNoRaftDir) || errors.Is(e, errs.ErrUnsupported) {
+		if isBadRecord && isShown || errors.Is(e, errs.ErrNoRaftDir) || errors.Is(e, errs.ErrUnsupported) {
 			return true
 		}
+		isShown = isShown && e.Advice == nil
 	}
 	return false
 }
