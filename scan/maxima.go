@@ -7,7 +7,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
-	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
@@ -151,65 +150,11 @@ func (top *logMaxima) add(e raftstate.Entry) error {
 	return nil
 }
 
-// longLog is the number of entries from which it pays to remember that a raft log is intact.
-const longLog = 64
-
-// IntactLog is a raft log whose entries were all read and decoded. As long as its files stay the
-// same, a store returns the same pointer for it.
-type IntactLog struct {
-	first, last uint64
-	top         logMaxima
-}
-
-// KnownLog returns the raft log of a region if ReadLongLog has found it intact; otherwise nil.
-func (s *Store) KnownLog(id uint64) *IntactLog {
-	known, _ := s.intactLogs.Load(id)
-	log, _ := known.(*IntactLog)
-	return log
-}
-
-// ReadLongLog passes the entries of a long raft log to visit, and remembers the log if it is
-// intact. If visit is nil, a known log is not read again. The result is nil for a short or damaged
-// log, and if visit fails. The caller then reads the log in its own way.
-func (s *Store) ReadLongLog(id uint64, visit func(raftstate.Entry) error) *IntactLog {
-	first, last, has, err := s.Raft.Bounds(id)
-	if err != nil || !has || last-first < uint64(limits.Of(longLog)) {
-		return nil
-	}
-	known := s.KnownLog(id)
-	if known != nil && visit == nil {
-		return known
-	}
-	log, entries := &IntactLog{first: first, last: last}, uint64(0)
-	err = s.Raft.Entries(id, first, raftlog.After(last), func(e raftstate.Entry) (err error) {
-		entries++
-		if known == nil {
-			err = log.top.add(e)
-		}
-		if err != nil || visit == nil {
-			return err
-		}
-		return visit(e)
-	})
-	if err != nil || entries != last-first+1 {
-		return nil
-	}
-	s.intactLogs.LoadOrStore(id, log)
-	return s.KnownLog(id)
-}
-
-// HasLongIntactLog tells whether a region has a long raft log without damage, which includes the
-// entries from first to last. Maxima need not read that log again.
-func (s *Store) HasLongIntactLog(id, first, last uint64) bool {
-	log := s.ReadLongLog(id, nil)
-	return log != nil && log.first <= first && last <= log.last
-}
-
 // readLogMaxima reads the raft log of the region with an id. It skips damaged entries, and calls
 // noteDamage for those above the truncated index. With an error, top has the maxima so far.
 func (s *Store) readLogMaxima(id, truncated uint64, then fsys.Then,
 	noteDamage func(error)) (top logMaxima, err error) {
-	if log := s.ReadLongLog(id, nil); log != nil {
+	if log := s.findIntactLog(id); log != nil {
 		return log.top, nil
 	}
 	// read raises top by the entries in [from, to).

@@ -3,7 +3,6 @@ package scan
 import (
 	"cmp"
 	"math"
-	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -20,9 +19,6 @@ type Memo struct {
 	raft *raftlog.Engine
 }
 
-// maxCachedEntryBytes bounds the bytes of raft log entries that a store keeps in memory.
-const maxCachedEntryBytes = 64 << 20
-
 // openRaft opens the raft store: raft-engine, or a raft RocksDB. Options.NoRaft skips that, except
 // for partitioned-raft-kv (Tablets), which keeps its region states in the raft store.
 func (s *Store) openRaft() error {
@@ -30,7 +26,7 @@ func (s *Store) openRaft() error {
 	if s.Raft != nil || !needed {
 		return nil
 	}
-	s.intactLogs = new(sync.Map)
+	s.intactLogs = new(longLogs)
 	if s.Layout.Raft == engine.RaftEngine {
 		return s.openRaftEngine()
 	}
@@ -50,8 +46,6 @@ func (s *Store) openRaftEngine() error {
 	memo := s.options.Memo
 	if memo != nil {
 		o.Before = memo.raft
-		// Cached entries may take an eighth of the memory. A Memory of 0 means no limit.
-		o.Keep = min(cmp.Or(s.options.Memory/8, maxCachedEntryBytes), maxCachedEntryBytes)
 	}
 	if s.options.History {
 		// A repair may need entries that TiKV has compacted, and that are still in the files. Their

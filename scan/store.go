@@ -179,8 +179,8 @@ type Store struct {
 	bounds       map[string]*TimeBounds
 	newestLogged map[string]newestLogged
 
-	// intactLogs has the results of ReadLongLog, by region id. It is nil until Raft is opened.
-	intactLogs *sync.Map
+	// intactLogs has the results of ReadLongLogs. It is nil until Raft is opened.
+	intactLogs *longLogs
 	// txnChunks has the spilled chunks of the default column family that have no bare key.
 	txnChunks sync.Map
 

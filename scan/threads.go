@@ -77,11 +77,14 @@ func (s *Store) logThreads() int {
 // A raft RocksDB allows only one thread. So does a healed store, because healing caches its results
 // for each region.
 func (s *Store) InOrder(n int, work func(i int, then fsys.Then) error) error {
-	threads := s.logThreads()
+	return fsys.InOrder(s.regionThreads(), n, work)
+}
+
+func (s *Store) regionThreads() int {
 	if _, isRaftEngine := s.Raft.(*raftlog.Engine); !isRaftEngine || s.Healed {
-		threads = 1
+		return 1
 	}
-	return fsys.InOrder(threads, n, work)
+	return s.logThreads()
 }
 
 // ForRegions calls work for each region of the store, as InOrder does. With Options.NoRegions, the

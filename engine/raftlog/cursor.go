@@ -4,9 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sync/atomic"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 )
@@ -21,7 +18,7 @@ func errIndex(want, got uint64) error {
 type blockCursor struct {
 	e *Engine
 	// file is the file that readRaw has read last; nil if none is open.
-	file      vfs.File
+	file      *window
 	fileIndex uint32 // index of file in e.files
 	// data is the block that load has decoded last. It is valid if hasData is set.
 	data       []byte
@@ -51,7 +48,7 @@ func (c *blockCursor) close() {
 
 func (c *blockCursor) closeFile() {
 	if c.file != nil {
-		c.file.Close()
+		c.file.f.Close()
 		c.file = nil
 	}
 }
@@ -61,28 +58,32 @@ func (c *blockCursor) load(i uint32) ([]byte, error) {
 	if c.hasData && c.blockIndex == i {
 		return c.data, nil
 	}
-	c.blockIndex, c.hasData = i, false
-	raw, err := c.readRaw(i)
-	if _, bad := err.(*badBatch); bad {
-		return nil, c.corruptError(err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	data, err := decodeBlock(raw, c.e.blocks[i].compression)
-	if err != nil {
-		return nil, c.corruptError(err)
-	}
-	c.data, c.hasData = data, true
-	return data, nil
+	const readsAhead = false
+	data, err := c.fetch(i, readsAhead)()
+	c.data, c.blockIndex, c.hasData = data, i, err == nil
+	return data, err
 }
 
-// readRaw returns block i as it is in its file.
-func (c *blockCursor) readRaw(i uint32) ([]byte, error) {
-	if raw := c.e.cache.get(i); raw != nil {
-		return raw, nil
+// fetch reads block i, and returns the function that decodes it, or reports the error. With
+// readsAhead, one read also gets the blocks that follow.
+func (c *blockCursor) fetch(i uint32, readsAhead bool) func() ([]byte, error) {
+	raw, err := c.readRaw(c.e.blocks[i], readsAhead)
+	return func() ([]byte, error) {
+		if _, bad := err.(*badBatch); bad {
+			return nil, c.e.corruptError(i, err)
+		} else if err != nil {
+			return nil, err
+		}
+		data, err := decodeBlock(raw, c.e.blocks[i].compression)
+		if err != nil {
+			return nil, c.e.corruptError(i, err)
+		}
+		return data, nil
 	}
-	ref := c.e.blocks[i]
+}
+
+// readRaw returns a block as it is in its file.
+func (c *blockCursor) readRaw(ref block, readsAhead bool) ([]byte, error) {
 	lf := &c.e.files[ref.file]
 	if c.file == nil || c.fileIndex != ref.file {
 		c.closeFile()
@@ -90,55 +91,18 @@ func (c *blockCursor) readRaw(i uint32) ([]byte, error) {
 		if err != nil {
 			return nil, errs.IO("open", lf.path, err)
 		}
-		c.file, c.fileIndex = f, ref.file
+		c.file, c.fileIndex = newWindow(f, lf.path, lf.size), ref.file
 	}
-	raw, err := readBlock(newWindow(c.file, lf.path, lf.size), ref, nil)
-	if err != nil {
-		return nil, err
+	if readsAhead && ref.len <= windowSize && ref.off+ref.len <= lf.size {
+		_, _ = c.file.get(ref.off, int(ref.len)) // a bad sector may be in another block
 	}
-	c.e.cache.offer(i, raw)
-	return raw, nil
+	return readBlock(c.file, ref, nil)
 }
 
-// blockCache keeps undecoded entries blocks in memory until it is full, and never evicts one. An
-// Engine that is reopened with Options.Before shares it.
-type blockCache struct {
-	// stored is indexed like Engine.blocks. It never grows, so the blocks that an edit adds are
-	// always read from disk.
-	stored []atomic.Pointer[[]byte]
-	room   atomic.Int64 // bytes that are still free
-}
-
-// get returns a block, or nil. k may be nil.
-func (k *blockCache) get(i uint32) []byte {
-	if k != nil && int(i) < len(k.stored) {
-		if raw := k.stored[i].Load(); raw != nil {
-			return *raw
-		}
-	}
-	return nil
-}
-
-// offer keeps a block if there is room. k may be nil.
-func (k *blockCache) offer(i uint32, raw []byte) {
-	const overhead = 32 // bytes
-	if k == nil || int(i) >= len(k.stored) {
-		return
-	}
-	size := int64(len(raw) + overhead)
-	if left := k.room.Add(-size); left < 0 {
-		k.room.Add(size) // the block does not fit
-		return
-	}
-	if swapped := k.stored[i].CompareAndSwap(nil, &raw); !swapped {
-		k.room.Add(size) // another reader has stored the block
-	}
-}
-
-// corruptError places an error at the block that was loaded last.
-func (c *blockCursor) corruptError(err error) error {
-	ref := c.e.blocks[c.blockIndex]
-	return errs.Corruptf(c.e.files[ref.file].path, ref.off, "%v", err)
+// corruptError places an error at block i.
+func (e *Engine) corruptError(i uint32, err error) error {
+	ref := e.blocks[i]
+	return errs.Corruptf(e.files[ref.file].path, ref.off, "%v", err)
 }
 
 // VerifyBlocks reads every entries block that holds a live entry, in file order, and every live
@@ -195,7 +159,7 @@ func (e *Engine) verifyFile(c *blockCursor, file uint32, dead func(region, index
 			if err == nil {
 				continue
 			}
-			damage = c.corruptError(err)
+			damage = e.corruptError(l.block, err)
 		}
 		if err := fn(l.region, withRegion(damage, l.region)); err != nil {
 			return err

@@ -34,7 +34,6 @@ type Engine struct {
 	// region's entries are asked for several times in a row.
 	idle   []*blockCursor
 	idleMu sync.Mutex
-	cache  *blockCache // nil without Options.Keep
 
 	// spill is raft-engine's second directory (spill-dir), or "".
 	dir, spill string
@@ -222,7 +221,7 @@ func (e *Engine) entriesOf(g *group, region, from, to uint64,
 		}
 		entry, err := cutEntry(data, p.span, index)
 		if err != nil {
-			return withRegion(c.corruptError(err), region)
+			return withRegion(e.corruptError(p.block, err), region)
 		}
 		if err := fn(entry); err != nil {
 			return err

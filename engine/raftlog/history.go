@@ -24,6 +24,10 @@ type Run struct {
 	Ended bool
 	// Entries is Store.Entries for this run.
 	Entries func(from, to uint64, fn func(raftstate.Entry) error) error
+
+	// engine and group have the positions of the entries. They are nil for a raft RocksDB.
+	engine *Engine
+	group  *group
 }
 
 // Past is all that the files of a raft store still hold. It is valid while the store is open.
@@ -213,6 +217,7 @@ func (p *historyBuilder) result() *Past {
 	out := &Past{Runs: map[uint64][]Run{}, Parents: p.lineage.Parents, Targets: p.lineage.Targets}
 	add := func(id uint64, g *group, cleaned bool) {
 		out.Runs[id] = append(out.Runs[id], Run{First: g.first, Last: g.last(), Ended: cleaned,
+			engine: p.engine, group: g,
 			Entries: func(from, to uint64, fn func(raftstate.Entry) error) error {
 				return p.engine.entriesOf(g, id, from, to, fn)
 			}})

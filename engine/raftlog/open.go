@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -26,9 +25,6 @@ type Options struct {
 	// History is how many bytes the positions of compacted entries may take. If they fit, the
 	// function History reads no file again.
 	History int64
-	// Keep is how many bytes of entries stay in memory once they were read. A repair looks at the
-	// live entries of all regions several times.
-	Keep int64
 	// Threads is how many goroutines may work on the files; 0 means 1. Only one of them reads.
 	Threads int
 	// Before is an earlier view of the same directories, or nil. If files were only added since,
@@ -66,10 +62,6 @@ func Open(fs fsys.FS, dir string, o Options) (*Engine, *Report, error) {
 	}
 	r.joinQueues()
 	r.onDamage = o.OnDamage
-	if r.cache == nil && o.Keep > 0 {
-		r.cache = &blockCache{stored: make([]atomic.Pointer[[]byte], len(r.blocks))}
-		r.cache.room.Store(o.Keep)
-	}
 	return r.Engine, r.report, nil
 }
 

@@ -51,7 +51,7 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 		}
 	}
 	r.mode, r.files = before.mode, known
-	r.blocks, r.cache = slices.Clip(before.blocks), before.cache
+	r.blocks = slices.Clip(before.blocks)
 	r.report.Files, r.report.DroppedAtomic = reports, before.report.DroppedAtomic
 	// Copy the state of each raft group. The replay keeps the append queue and the rewrite queue
 	// apart, but before.groups has them merged. byQueue still has both parts of each group with

@@ -14,8 +14,9 @@ import (
 // raftFileSize is raft-engine's target-file-size.
 const raftFileSize = 128 << 20
 
-// raftFiles writes the files of raft-engine as TiKV fills them: many small batches, and commands
-// that compact a log. raftlog.WriteLog writes neither. See engine/raftlog for the format.
+// raftFiles writes the files of raft-engine as TiKV fills them: batches with the entries of many
+// regions, and commands that compact a log.
+// raftlog.WriteLog writes neither. See engine/raftlog for the format.
 type raftFiles struct {
 	dir  string
 	seq  uint64 // of the open file
@@ -23,26 +24,43 @@ type raftFiles struct {
 	out  *bufio.Writer // keeps its first error until Flush
 	size int
 	err  error
+	// The open batch has these entries and items. count is the number of the items.
+	entries, items []byte
+	count          uint64
 }
+
+// batchItems ends a batch: 16 entries, each with its raft state.
+const batchItems = 32
 
 // append writes an entry of a region, and the new raft state.
 func (r *raftFiles) append(region, index uint64, entry, state []byte) {
-	items := append(binary.AppendUvarint([]byte{2}, region), 0x01, 1)
-	items = binary.AppendUvarint(binary.AppendUvarint(items, index), uint64(len(entry)))
+	r.entries = append(r.entries, entry...)
+	items := append(binary.AppendUvarint(r.items, region), 0x01, 1)
+	items = binary.AppendUvarint(binary.AppendUvarint(items, index), uint64(len(r.entries)))
 	items = append(binary.AppendUvarint(items, region), 0x03, 1)
-	r.batch(binary.LittleEndian.AppendUint32(entry, crc32.ChecksumIEEE(entry)),
-		appendSized(appendSized(items, []byte{0x52}), state))
+	r.items = appendSized(appendSized(items, []byte{0x52}), state)
+	if r.count += 2; r.count >= batchItems {
+		r.endBatch()
+	}
 }
 
 // compact drops the entries of a region below an index.
 func (r *raftFiles) compact(region, index uint64) {
-	r.batch(nil, binary.AppendUvarint(append(binary.AppendUvarint([]byte{1}, region), 0x02, 2),
-		index))
+	r.items = binary.AppendUvarint(append(binary.AppendUvarint(r.items, region), 0x02, 2), index)
+	r.count++
 }
 
-func (r *raftFiles) batch(entries, items []byte) {
+func (r *raftFiles) endBatch() {
+	if r.count == 0 {
+		return
+	}
+	entries, items := r.entries, append(binary.AppendUvarint(nil, r.count), r.items...)
+	if len(entries) > 0 {
+		entries = binary.LittleEndian.AppendUint32(entries, crc32.ChecksumIEEE(entries))
+	}
+	r.entries, r.items, r.count = r.entries[:0], r.items[:0], 0
 	if r.size >= raftFileSize {
-		r.end()
+		r.closeFile()
 	}
 	if r.err == nil && r.file == nil {
 		r.err = r.begin()
@@ -71,6 +89,11 @@ func (r *raftFiles) begin() (err error) {
 
 // end completes the open file. The next batch begins a new one.
 func (r *raftFiles) end() {
+	r.endBatch()
+	r.closeFile()
+}
+
+func (r *raftFiles) closeFile() {
 	if r.file != nil {
 		r.err = errors.Join(r.err, r.out.Flush(), r.file.Close())
 		r.file, r.size = nil, 0

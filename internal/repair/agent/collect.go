@@ -125,7 +125,7 @@ func (s *openedStore) healAndWrite(ctx context.Context, out io.Writer, o Collect
 		}
 	}
 	if o.Probes && s.unread {
-		p, err := s.probe(cmp.Or(o.SafePoint, mvcc.MaxTS), o.Threads)
+		p, err := s.probe(cmp.Or(o.SafePoint, mvcc.MaxTS), o.Threads, o.Logs)
 		if err != nil || p.Damaged {
 			return cmp.Or(err, ErrDamageMet)
 		}

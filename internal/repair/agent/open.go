@@ -216,9 +216,9 @@ func (a *agent) closeStore() {
 // Salvage looks for damage as the job says, and takes it out of the store's view.
 var Salvage = rpc.New("store/salvage", (*agent).salvage).Checked(rpc.NotNil)
 
-func (a *agent) salvage(ctx context.Context, _ rpc.Empty) (*Opened, error) {
+func (a *agent) salvage(_ context.Context, _ rpc.Empty) (*Opened, error) {
 	s := a.opened
-	if err := a.summarizeLogs(ctx); err != nil {
+	if err := a.summarizeLogs(); err != nil {
 		return a.state(), a.explainStop(err)
 	}
 	const damageSearched = true

@@ -22,12 +22,12 @@ func (a *agent) writeReport(ctx context.Context, o collect.Options, out io.Write
 
 // summarizeLogs lets one pass over the long raft logs serve both the search for damage and the
 // report. It leaves out a store that shows damage: healing may change its logs.
-func (a *agent) summarizeLogs(ctx context.Context) error {
+func (a *agent) summarizeLogs() error {
 	s := a.opened
 	if a.job.Reading != ReadAll || s.Layout.Tablets || s.Raft == nil || s.showsDamage() {
 		return nil
 	}
-	return a.logs.Fill(ctx, s.Store)
+	return a.logs.Fill(s.Store)
 }
 
 // writeReport calls collect.Collect, and tells it which damage the healing has found.

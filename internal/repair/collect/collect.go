@@ -147,7 +147,7 @@ func (c *collector) run(ctx context.Context) error {
 		}
 		return c.writeLine(&c.end)
 	}
-	if err := c.options.Logs.Fill(ctx, c.store); err != nil {
+	if err := c.options.Logs.Fill(c.store); err != nil {
 		return err
 	}
 	// The head is the first line, but it needs numbers from all raft logs. To hold no region in

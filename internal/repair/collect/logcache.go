@@ -1,13 +1,12 @@
 package collect
 
 import (
-	"context"
-	"maps"
+	"errors"
 	"slices"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/engine/progress"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -18,7 +17,7 @@ import (
 // Without it, each report reads them twice. Their summary depends on nothing but the log and the
 // records of the replica. Unapplied entries are read for each report.
 type LogCache struct {
-	// room is the free memory, in bytes. If it has run out, no further log is kept.
+	// room is the free memory, in bytes. A log that does not fit is not kept.
 	room    atomic.Int64
 	regions map[uint64]*appliedLog
 }
@@ -54,49 +53,84 @@ func (a *appliedLog) bytes() int64 {
 }
 
 // Fill summarizes the long logs of a store that the cache lacks. In the same pass, the store learns
-// their maxima, and that they are intact. c may be nil.
-func (c *LogCache) Fill(ctx context.Context, s *scan.Store) error {
-	if c == nil || c.room.Load() <= 0 {
-		return nil
-	}
-	ph := progress.Begin(s.FS, "reading the raft logs").Items(len(s.Regions), "regions")
+// their maxima and that they are intact, and some other readers are served. c may be nil.
+func (c *LogCache) Fill(s *scan.Store, others ...raftlog.Lane) error {
+	ph := progress.Begin(s.FS, "reading the raft logs")
 	defer ph.End()
-	reader, added := &collector{store: s}, map[uint64]*appliedLog{}
-	defer maps.Copy(c.regions, added)
-	return s.ForRegions(func(r scan.Region, then fsys.Then) error {
-		if c.regions[r.ID] == nil && c.room.Load() > 0 && whyNoData(r) == "" {
-			if a := reader.summarizeApplied(r); a != nil && c.room.Add(-a.bytes()) >= 0 {
-				then.Do(func() { added[r.ID] = a })
+	var all []*summary
+	if c != nil && c.room.Load() > 0 {
+		reader := &collector{store: s}
+		// The report meets each error again.
+		_ = s.EachRegion(func(r scan.Region) error {
+			if c.regions[r.ID] == nil && whyNoData(r) == "" && s.HasLongLog(r.ID) {
+				if sum := c.beginSummary(reader, r); sum != nil {
+					all, others = append(all, sum), append(others, raftlog.Lane{&sum.reader})
+				}
 			}
+			return nil
+		})
+	}
+	if err := s.ReadLongLogs(others...); err != nil {
+		return err
+	}
+	for _, sum := range all {
+		if log := s.KnownLog(sum.reader.Region); sum.reader.Err == nil && log != nil &&
+			sum.charge(c) == nil {
+			sum.log, c.regions[sum.reader.Region] = log, sum.appliedLog
 		}
-		return step(ctx, ph)
-	})
+	}
+	return nil
 }
 
-// summarizeApplied returns nil for a short log, and after any error: the report will meet it again.
-func (c *collector) summarizeApplied(r scan.Region) *appliedLog {
+// summary is an appliedLog in the making.
+type summary struct {
+	*appliedLog
+	reader  raftlog.Reader
+	grouper *grouper
+	charged int64 // bytes of LogCache.room
+}
+
+// beginSummary returns nil if the raft state cannot be read, or if the cache has no room.
+func (c *LogCache) beginSummary(reader *collector, r scan.Region) *summary {
 	p := &report.PeerReport{PeerRecords: &report.PeerRecords{Region: &r.State.Region}}
-	raft, _, err := c.raftState(r.ID)
+	raft, _, err := reader.raftState(r.ID)
 	if err != nil {
 		return nil
 	}
 	d := raftstate.Derive(raft, r.Apply)
 	p.Truncated, p.Applied, p.Commit, p.Last = d.Truncated, d.Applied, d.Commit, d.Last
-	a := &appliedLog{region: r.State.Region, indexes: indexesOf(p)}
-	atOnce := func(step func() error) { _ = step() } // the steps change only a.txns
-	g := grouper{collector: c, region: r, peer: p, then: atOnce, txns: &a.txns,
+	s := &summary{appliedLog: &appliedLog{region: r.State.Region, indexes: indexesOf(p)}}
+	atOnce := func(step func() error) { _ = step() } // the steps change only s.txns
+	s.grouper = &grouper{collector: reader, region: r, peer: p, then: atOnce, txns: &s.txns,
 		next: p.Truncated.Index + 1}
-	a.log = c.store.ReadLongLog(r.ID, func(e raftstate.Entry) error {
-		if e.Index < g.next || e.Index > min(p.Applied, p.Last) {
-			return nil
-		}
-		return g.addNext(e)
-	})
-	if a.log == nil {
+	s.reader = raftlog.Reader{Region: r.ID, From: s.grouper.next,
+		To: raftlog.After(min(p.Applied, p.Last)), Visit: func(e raftstate.Entry) error {
+			const entriesPerCharge = 64
+			if err := s.grouper.addNext(e); err != nil || e.Index%entriesPerCharge != 0 {
+				return err
+			}
+			return s.charge(c)
+		}}
+	if s.charge(c) != nil {
 		return nil
 	}
-	a.next, a.groups, a.activity = g.next, g.out, g.activity
-	return a
+	return s
+}
+
+var errNoRoom = errors.New("the cache is full")
+
+// charge takes the growth of a summary from the room of the cache. If there is none, it frees the
+// summary, so that the others can be finished.
+func (s *summary) charge(c *LogCache) error {
+	s.next, s.groups, s.activity = s.grouper.next, s.grouper.out, s.grouper.activity
+	size := s.bytes()
+	left := c.room.Add(s.charged - size)
+	if s.charged = size; left >= 0 {
+		return nil
+	}
+	c.room.Add(size)
+	s.appliedLog, s.grouper = nil, nil
+	return errNoRoom
 }
 
 // skipCached moves a new grouper past the applied entries, if the cache has their summary.

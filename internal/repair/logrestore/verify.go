@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"hash/crc32"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -25,8 +25,10 @@ import (
 // doubted are the regions in which a record is absent, or differs from its log entry. That can be a
 // fault, or the work of GC in a dropped table. Only the other replicas can tell.
 //
-// Readers need no version that is hidden at safePoint, which is mvcc.MaxTS if it is unknown.
-func (l *Logs) Verify(safePoint mvcc.TS) (doubted []uint64, err error) {
+// Readers need no version that is hidden at safePoint, which is mvcc.MaxTS if it is unknown. sweep
+// has to serve the readers, as raftlog.Sweep does.
+func (l *Logs) Verify(safePoint mvcc.TS, sweep func([]raftlog.Lane) error) (doubted []uint64,
+	err error) {
 	s := l.Store
 	h, err := l.history()
 	if err != nil {
@@ -51,29 +53,33 @@ func (l *Logs) Verify(safePoint mvcc.TS) (doubted []uint64, err error) {
 	slices.SortFunc(ids, func(a, b uint64) int {
 		return cmp.Or(bytes.Compare(startOf(a), startOf(b)), cmp.Compare(a, b))
 	})
-	const mostGroups = 64
-	groups := slices.Collect(slices.Chunk(ids, len(ids)/mostGroups+1))
 	finder := s.RegionFinder()
-	ph := progress.Begin(s.FS, "reading the rows of the raft logs").Items(len(ids), "regions")
-	defer ph.End()
-	err = s.InOrder(len(groups), func(i int, then fsys.Then) error {
-		v := verifier{store: s, finder: finder, times: times, safePoint: safePoint,
-			values: map[string]uint32{}, raw: map[string][][]byte{}, doubted: map[uint64]bool{}}
-		for _, id := range groups[i] {
+	var verifiers []*verifier
+	var lanes []raftlog.Lane
+	for group := range slices.Chunk(ids, len(ids)/mostBatches+1) {
+		v := &verifier{store: s, finder: finder, times: times, safePoint: safePoint,
+			values: map[string]uint32{}, raw: map[string][][]byte{}, doubted: map[uint64]bool{},
+			absent: map[string]mvcc.TS{}}
+		var lane raftlog.Lane
+		for _, id := range group {
 			runs := h.Runs[id]
-			if err := v.readLog(id, runs[len(runs)-1]); err != nil {
-				return err
-			}
-			if err := ph.Did(1); err != nil {
-				return err
+			lane = append(lane, v.newReader(id, &runs[len(runs)-1]))
+		}
+		verifiers, lanes = append(verifiers, v), append(lanes, lane)
+	}
+	if err := sweep(lanes); err != nil {
+		return nil, err
+	}
+	err = s.InOrder(len(verifiers), func(i int, then fsys.Then) error {
+		for _, r := range lanes[i] {
+			if r.Err != nil {
+				return r.Err
 			}
 		}
+		v := verifiers[i]
 		err := v.verifyBatch()
-		then.Do(func() {
-			for id := range v.doubted {
-				doubted = append(doubted, id)
-			}
-		})
+		v.doubtAbsent()
+		then.Do(func() { doubted = slices.AppendSeq(doubted, maps.Keys(v.doubted)) })
 		return err
 	})
 	if err != nil {
@@ -91,6 +97,9 @@ type verifier struct {
 	times     *scan.TimeBounds // of the write column family
 	safePoint mvcc.TS
 	doubted   map[uint64]bool
+	// absent has the commit_ts of a version or value that the database lacks, by its row. That is a
+	// doubt, unless a later batch has a version that hides it, so that GC may have taken it.
+	absent map[string]mvcc.TS
 
 	// The batch. values has the checksums of long values, and raw the keys of RawKV by their column
 	// family. size is the number of all its records.
@@ -100,16 +109,19 @@ type verifier struct {
 	size     int
 }
 
-// batchRecords bounds a batch to a few megabytes.
-const batchRecords = 1 << 16
+// All batches grow side by side. Each takes up to 2 MB.
+const (
+	mostBatches  = 16
+	batchRecords = 1 << 14
+)
 
 // loggedVersion is a Put or a Delete of the write column family.
 type loggedVersion struct {
 	key     []byte
 	content versionContent
-	// isReplaced: the batch has a newer version of the row. isHidden: it has one at or before the
-	// safe point. isFound: the database has this version.
-	isReplaced, isHidden, isFound bool
+	// isHidden: the batch has a newer version of the row at or before the safe point. isFound: the
+	// database has this version.
+	isHidden, isFound bool
 }
 
 // versionContent has the fields of a write record that TiKV never rewrites.
@@ -123,29 +135,22 @@ func contentOf(w mvcc.Write) versionContent {
 	return versionContent{w.Type, w.StartTS, crc32.ChecksumIEEE(w.ShortValue)}
 }
 
-// readLog adds the applied entries of a run to the batch, and verifies each full batch.
-func (v *verifier) readLog(region uint64, run raftlog.Run) error {
+// newReader adds the applied entries of a run to the batch, and verifies each full batch.
+func (v *verifier) newReader(region uint64, run *raftlog.Run) *raftlog.Reader {
 	last := run.Last
 	if r, ok := v.store.Region(region); ok && r.Live() && r.Apply != nil {
 		last = min(last, r.Apply.AppliedIndex)
 	}
-	var lookUpErr error
-	for from := run.First; from <= last; from++ { // skips the entry that cannot be read
-		err := run.Entries(from, raftlog.After(last), func(e raftstate.Entry) error {
-			from = e.Index + 1
+	return &raftlog.Reader{Region: region, Run: run, From: run.First, To: raftlog.After(last),
+		SkipsDamage: true, Visit: func(e raftstate.Entry) error {
 			if cmd, err := raftstate.Decode(e); err == nil {
 				v.add(cmd.Requests)
 			}
-			if v.size >= limits.Of(batchRecords) {
-				lookUpErr = v.verifyBatch()
+			if v.size < limits.Of(batchRecords) {
+				return nil
 			}
-			return lookUpErr
-		})
-		if lookUpErr != nil || errs.IgnoreUnreadable(err) != nil {
-			return cmp.Or(lookUpErr, err)
-		}
-	}
-	return nil
+			return v.verifyBatch()
+		}}
 }
 
 // add adds the records of one command to the batch. Restorer.Add tells RawKV by the same rule.
@@ -204,9 +209,12 @@ func (v *verifier) listNeeded() (needed []*loggedVersion) {
 	for i := range v.versions {
 		x := &v.versions[i]
 		row, commit, _ := mvcc.SplitKey(x.key)
-		x.isReplaced = bytes.Equal(row, newerRow)
-		x.isHidden = x.isReplaced && newer <= v.safePoint
-		isRepeated := x.isReplaced && newer == commit
+		if older, ok := v.absent[string(row)]; ok && older < commit && commit <= v.safePoint {
+			delete(v.absent, string(row))
+		}
+		isReplaced := bytes.Equal(row, newerRow)
+		x.isHidden = isReplaced && newer <= v.safePoint
+		isRepeated := isReplaced && newer == commit
 		if !isRepeated && (!x.isHidden || v.safePoint == mvcc.MaxTS) {
 			needed = append(needed, x)
 		}
@@ -244,17 +252,22 @@ func (v *verifier) verifyVersions(all []*loggedVersion) (long []longValue, _ err
 	})
 	probe := v.store.NewRowProbe(mvcc.MaxTS)
 	defer probe.Close()
-	olderIsFound := false
-	for _, x := range slices.Backward(all) {
-		// GC takes a Delete only after all older versions.
-		_, commit, _ := mvcc.SplitKey(x.key)
-		isGarbage := x.isHidden ||
-			x.content.kind == mvcc.WriteDelete && commit <= v.safePoint && !olderIsFound
-		if !x.isFound && !isGarbage && err == nil {
-			v.doubt(x.key)
-			long, err = appendNewestValue(long, probe, x.key)
+	atSafePoint := v.store.NewRowProbe(v.safePoint)
+	defer atSafePoint.Close()
+	for _, x := range all {
+		if x.isFound || x.isHidden || err != nil {
+			continue
 		}
-		olderIsFound = x.isReplaced && (olderIsFound || x.isFound)
+		if row, commit, _ := mvcc.SplitKey(x.key); x.content.kind == mvcc.WriteDelete &&
+			commit <= v.safePoint {
+			// GC takes a Delete only after all older versions.
+			var found mvcc.TS
+			if found, _, err = atSafePoint.Find(row); found == 0 || found > commit || err != nil {
+				continue
+			}
+		}
+		v.noteAbsent(x.key)
+		long, err = appendNewestValue(long, probe, x.key)
 	}
 	return long, err
 }
@@ -294,7 +307,7 @@ func (v *verifier) verifyValues(all []longValue) error {
 		if isFound[i] || x.of.isHidden {
 			continue
 		}
-		v.doubt(x.key)
+		v.noteAbsent(x.of.key)
 		row, commit, _ := mvcc.SplitKey(x.of.key)
 		if newest, _, err := probe.Find(row); err != nil || newest == commit {
 			return cmp.Or[error](err,
@@ -302,6 +315,22 @@ func (v *verifier) verifyValues(all []longValue) error {
 		}
 	}
 	return nil
+}
+
+// noteAbsent notes a version that the database lacks, or whose value it lacks.
+func (v *verifier) noteAbsent(key []byte) {
+	if len(v.absent) >= batchRecords {
+		v.doubtAbsent()
+	}
+	row, commit, _ := mvcc.SplitKey(key)
+	v.absent[string(row)] = max(v.absent[string(row)], commit)
+}
+
+func (v *verifier) doubtAbsent() {
+	for row, commit := range v.absent {
+		v.doubt(mvcc.AppendTS([]byte(row), commit))
+	}
+	clear(v.absent)
 }
 
 func (v *verifier) doubt(key []byte) { v.doubted[v.finder.ID(key)] = true }
