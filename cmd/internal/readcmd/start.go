@@ -28,6 +28,7 @@ func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (
 	c.Quick = s.HasClusterRepair || !c.IsCluster() || c.ReadTime > 5*a.patience() ||
 		s.Running != nil
 	c.options.Quick, c.IsLarge = c.Quick, false
+	c.options.OnlySizes = s.HasClusterRepair // the repair has read the footers
 	c.silent = true
 	// The suggested repair must not inherit flags such as --yes.
 	c.FlagsSharedWith = func(string) []hint.Arg { return a.TypedFor("check") }

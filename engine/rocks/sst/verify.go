@@ -16,8 +16,9 @@ func (r *Reader) VerifyChecksums() error { return r.verify(withData, nil) }
 // VerifyMetaChecksums is VerifyChecksums without the data blocks.
 func (r *Reader) VerifyMetaChecksums() error { return r.verify(withoutData, nil) }
 
-// VerifySteps is VerifyChecksums with a callback. Whenever it has verified a part of the file, it
-// calls step with the number of stored bytes. An error of step ends the verification.
+// VerifySteps is VerifyChecksums without decompressing what a checksum covers. Whenever it has
+// verified a part of the file, it calls step with the number of stored bytes.
+// An error of step ends the verification.
 func (r *Reader) VerifySteps(step func(n int) error) error { return r.verify(withData, step) }
 
 // blocks returns the handles of the blocks, by offset. The data blocks are left out unless data is
@@ -59,8 +60,9 @@ func (r *Reader) blocks(data bool) ([]handle, error) {
 	return all, nil
 }
 
-// verify checks the checksum of each block, and decompresses it. data says whether that includes
-// the data blocks. step may be nil. Neighbouring blocks are fetched with one read, so that most of
+// verify checks the checksum of each block. data says whether that includes the data blocks. If
+// step is nil, it also decompresses them.
+// Neighbouring blocks are fetched with one read, so that most of
 // the time goes into checksums.
 func (r *Reader) verify(data bool, step func(n int) error) error {
 	all, err := r.blocks(data)
@@ -92,6 +94,9 @@ func (r *Reader) verify(data bool, step func(n int) error) error {
 			b := raw[h.off-start:][:h.size+trailerSize]
 			if err := r.checksumError(h, b); err != nil {
 				return err
+			}
+			if step != nil && r.foot.checksum != ChecksumNone {
+				continue
 			}
 			if _, buf.dec, err = r.decompressBlock(h, b, buf.dec); err != nil {
 				return err

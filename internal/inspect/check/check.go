@@ -29,6 +29,8 @@ type CheckOptions struct {
 	// Quick reads only files, properties and boundaries, region states, and the ends of the raft
 	// logs. It reads no data blocks.
 	Quick bool
+	// OnlySizes makes Quick leave out the ends of the SSTs, too.
+	OnlySizes bool
 	// Checksums only verifies the checksums of all files. It is the fastest complete read.
 	// After a repair, it checks the rows, too: see chooseChecksumSteps.
 	Checksums bool

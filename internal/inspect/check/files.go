@@ -69,8 +69,11 @@ func isData(cf string) bool {
 // SSTs, RocksDB's "version". It also counts the SSTs.
 func (c *checker) checkVersionRules(db *rocks.DB) {
 	// Apart leaves the checks of single files to checkSST, which does not run with Quick.
-	for _, f := range db.SelfCheckWith(rocks.SelfCheckOptions{Threads: c.options.Threads,
-		Apart: !c.options.Quick}) {
+	o := rocks.SelfCheckOptions{Threads: c.options.Threads, Apart: !c.options.Quick}
+	if c.options.Quick {
+		o.Skip = c.skipSoundSSTs(db)
+	}
+	for _, f := range db.SelfCheckWith(o) {
 		switch {
 		case f.Err == nil: // no read has failed, but a rule is broken
 			c.add(&problem.VersionRule{Store: c.storeID(), Rule: f.Rule, Path: f.Path, CF: f.CF,
@@ -88,6 +91,18 @@ func (c *checker) checkVersionRules(db *rocks.DB) {
 			c.result.Counts.Bytes += int64(f.Size)
 		}
 	}
+}
+
+// skipSoundSSTs returns the SSTs that a quick check need not open: those whose footer and
+// properties can be read. With OnlySizes, it does not read these either.
+func (c *checker) skipSoundSSTs(db *rocks.DB) func(string, rocks.LevelFile) bool {
+	if c.options.OnlySizes {
+		return func(string, rocks.LevelFile) bool { return true }
+	}
+	for _, name := range db.Names() {
+		_, _ = db.CF(name).Heads() // opening the SST meets the same error
+	}
+	return func(cf string, f rocks.LevelFile) bool { return db.CF(cf).Seen(f) }
 }
 
 // checkSSTs reads the chosen SSTs completely, in parallel.

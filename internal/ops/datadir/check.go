@@ -23,6 +23,7 @@ type CheckArgs struct {
 	// Quick and Checksums select what is read. Joined: the result will be compared with those of
 	// the other directories of the cluster.
 	Quick, Checksums, Joined bool
+	OnlySizes                bool
 	SafePoint                mvcc.TS
 	Sums                     *scan.SumRule // nil: nobody compares the replicas
 	// Release is the value of --for, and PD what the control host has read for it.
@@ -63,7 +64,8 @@ var AskCheck = rpc.New("check", checkStore).Checked(
 // checkStore checks one store alone. It runs on the host that has the directory.
 func checkStore(a job, ctx context.Context, args CheckArgs) (c CheckAnswer, err error) {
 	a.BadSectorClass = errs.ErrProblems
-	o := check.CheckOptions{Quick: args.Quick, Checksums: args.Checksums, Joined: args.Joined,
+	o := check.CheckOptions{Quick: args.Quick, OnlySizes: args.OnlySizes,
+		Checksums: args.Checksums, Joined: args.Joined,
 		SafePoint: args.SafePoint, Open: a.readOptions(), Threads: a.Threads,
 		Meter: new(scan.Meter)}
 	if args.Checksums || slices.Contains(args.Running, a.Name) {
