@@ -23,11 +23,16 @@ func TestCacheAgreesWithDecoding(t *testing.T) {
 		for _, second := range keys {
 			var c PrefixCache
 			c.Advance(first)
+			c.AppendJSON(nil, first)
 			before := c.Info
 			changed := c.Advance(second)
 			want := DescribeUserKey(second)
 			if want.Kind == KeyRow && (want.Handle != nil) != (len(c.Handle(second)) == 8) {
 				t.Fatalf("%q after %q has the handle %q", second, first, c.Handle(second))
+			}
+			encoded, _ := json.Marshal(want)
+			if got := string(c.AppendJSON(nil, second)) + "}"; got != string(encoded) {
+				t.Fatalf("%q after %q: %s, not %s", second, first, got, encoded)
 			}
 			want.Handle, want.CommonHandle, want.IndexValues = nil, "", ""
 			if !reflect.DeepEqual(c.Info, want) || !changed && !reflect.DeepEqual(before, want) {

@@ -39,11 +39,16 @@ func (t TS) RFC3339() string {
 	if t == 0 {
 		return ""
 	}
+	return string(t.AppendRFC3339(make([]byte, 0, 32)))
+}
+
+// AppendRFC3339 appends the RFC3339 of a timestamp that is not 0.
+func (t TS) AppendRFC3339(b []byte) []byte {
 	// Package time has a fast path only for this layout, which has no milliseconds.
-	b := t.Time().AppendFormat(make([]byte, 0, 32), time.RFC3339)
+	b = t.Time().AppendFormat(b, time.RFC3339)
 	ms := t.Physical() % 1000
-	return string(append(b[:len(b)-len("Z")], '.', '0'+byte(ms/100), '0'+byte(ms/10%10),
-		'0'+byte(ms%10), 'Z'))
+	return append(b[:len(b)-len("Z")], '.', '0'+byte(ms/100), '0'+byte(ms/10%10), '0'+byte(ms%10),
+		'Z')
 }
 
 // MarshalText makes JSON carry a TS as a decimal string: a JSON number would be rounded by most

@@ -3,9 +3,11 @@ package scan
 import (
 	"bytes"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
@@ -33,8 +35,15 @@ const gcLife = time.Minute
 // The result has two parts. Trace is a reason to suspect GC at any key, or GCNone. Destroyed has
 // the spans in which the files actually show deleted records.
 func (s *Store) Collected(t mvcc.TS) (replicastate.Collected, error) {
+	return s.CollectedIn(t, []Span{SpanOf(nil, nil)})
+}
+
+// CollectedIn is Collected for some spans. It assumes the worst order of writes for the other
+// keys of an SST, instead of reading them. So it can suspect more in the spans, but never less.
+func (s *Store) CollectedIn(t mvcc.TS, spans []Span) (replicastate.Collected, error) {
 	cf := s.DB.CF(CFWrite)
-	w := gcWalk{store: s, t: t, earliestGC: mvcc.FromTime(t.Time().Add(gcLife), false),
+	w := gcWalk{store: s, t: t, wanted: keyrange.Union(slices.Clone(spans)),
+		earliestGC:     mvcc.FromTime(t.Time().Add(gcLife), false),
 		manifestSinceT: s.DB.State.Since(cf.Meta.ID, t.Time()), live: s.liveSpans(),
 		firstSeqAfterT: ikey.MaxSeq, earliestGCSeq: ikey.MaxSeq}
 	w.addDrops() // the SSTs that the MANIFEST deletes without a replacement
@@ -58,8 +67,8 @@ type gcWalk struct {
 	earliestGC mvcc.TS
 	// manifestSinceT describes the edits of the MANIFEST after t.
 	manifestSinceT manifest.Since
-	// live has the ranges of the live replicas, sorted.
-	live []Span
+	// live has the ranges of the live replicas, and wanted those of the caller. Both are sorted.
+	live, wanted []Span
 
 	// RocksDB's sequence numbers give the order of writes. The first two are ikey.MaxSeq until such
 	// a record is found.
@@ -171,7 +180,7 @@ func (w *gcWalk) addSST(sst datedSST) error {
 	if w.compacted && sst.file.Level > 0 {
 		return nil
 	}
-	flushed, err := w.addRecordsIfFlushed(sst.file)
+	flushed, err := w.addRecordsIfFlushed(sst)
 	if err != nil {
 		return err
 	}
@@ -193,7 +202,8 @@ func (w *gcWalk) addSST(sst datedSST) error {
 // The properties show the origin. An ingested SST has an ExternalVersion. The output of a
 // compaction has a FileCreationTime, but no OldestKeyTime. A normal flush records an OldestKeyTime,
 // and the flush of recovered write-ahead logs records no FileCreationTime.
-func (w *gcWalk) addRecordsIfFlushed(f rocks.LevelFile) (flushed bool, err error) {
+func (w *gcWalk) addRecordsIfFlushed(sst datedSST) (flushed bool, err error) {
+	f := sst.file
 	table, done, err := w.store.DB.CF(CFWrite).Table(f.FileMeta)
 	if err != nil {
 		return false, err
@@ -204,7 +214,13 @@ func (w *gcWalk) addRecordsIfFlushed(f rocks.LevelFile) (flushed bool, err error
 	if ingested || fromCompaction {
 		return false, done()
 	}
-	err = w.addRecords(table.NewIter())
+	it := ikey.Iter(table.NewIter())
+	isWanted := keyrange.HasSpan(w.wanted, f.Smallest.User, append(bytes.Clone(f.Largest.User), 0))
+	if sst.props.Trust && !isWanted {
+		w.noteFirstSeqs(sst.props.Max, f.SmallestSeq)
+		it = &spansIter{Iter: it, left: keyrange.From(w.wanted, f.Smallest.User)}
+	}
+	err = w.addRecords(it)
 	return true, errors.Join(err, done())
 }
 
@@ -247,6 +263,29 @@ func (w *gcWalk) addRecords(it ikey.Iter) error {
 		}
 	})
 	return errors.Join(err, allRecords.Close())
+}
+
+// spansIter has only the records in some sorted spans, for one pass from First on.
+type spansIter struct {
+	ikey.Iter
+	left []Span
+}
+
+func (it *spansIter) First() bool {
+	return len(it.left) > 0 && it.settle(it.SeekGE(it.left[0].Start))
+}
+
+func (it *spansIter) Next() bool { return it.settle(it.Iter.Next()) }
+
+func (it *spansIter) settle(isValid bool) bool {
+	for isValid && !it.left[0].Has(it.Key().User) {
+		if it.left = keyrange.From(it.left, it.Key().User); len(it.left) == 0 {
+			return false
+		} else if !it.left[0].Has(it.Key().User) {
+			isValid = it.SeekGE(it.left[0].Start)
+		}
+	}
+	return isValid
 }
 
 // noteFirstSeqs lowers firstSeqAfterT and earliestGCSeq to a record, if it is new enough.

@@ -8,6 +8,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/core/problem"
+	"github.com/tikv-repair/tikv-repair/core/replicastate"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -173,10 +174,11 @@ func (c *Cluster) FindGCTraces(ctx context.Context, t mvcc.TS, spans ...Span) ([
 	served, traced := c.chunks(bestLayer, spans...), make([]*Member, len(c.Members))
 	err := c.Each(ctx, func(ctx context.Context, i int, m *Member) error {
 		// GC deletes only the versions that a later commit has replaced.
-		if own, _ := spansOn(m, served); len(own) == 0 || t >= m.Newest && !m.NewestHidden {
+		own, _ := spansOn(m, served)
+		if len(own) == 0 || t >= m.Newest && !m.NewestHidden {
 			return nil
 		}
-		found, err := askGCTrace.Of(ctx, m, t)
+		found, err := askGCTrace.Of(ctx, m, gcQuery{t, own})
 		if found {
 			traced[i] = m
 		}
@@ -185,12 +187,30 @@ func (c *Cluster) FindGCTraces(ctx context.Context, t mvcc.TS, spans ...Span) ([
 	return slices.DeleteFunc(traced, func(m *Member) bool { return m == nil }), err
 }
 
-// findGCTrace judges the traces as a rewind does, for which a mere restart since t is none.
-func (l *Local) findGCTrace(_ context.Context, t mvcc.TS) (bool, error) {
-	c, err := l.store.Collected(t)
-	found := c.Trace != problem.GCNone && c.Trace != problem.GCRestarted
-	for _, d := range c.Destroyed {
-		found = found || !d.Early
+// gcQuery asks for the work of GC in some sorted spans since T.
+type gcQuery struct {
+	T     mvcc.TS
+	Spans []Span
+}
+
+// findGCTrace judges the traces as a rewind does, for which a mere restart since T is none.
+func (l *Local) findGCTrace(_ context.Context, q gcQuery) (bool, error) {
+	hasTrace := func(c replicastate.Collected) bool {
+		return c.Trace != problem.GCNone && c.Trace != problem.GCRestarted ||
+			len(listDestroyed(c)) > 0
 	}
-	return found, err
+	c, err := l.findCollected(q, func(c replicastate.Collected) bool {
+		return hasTrace(c) && c.Trace != problem.GCCompaction // no other SST can refute that one
+	})
+	return hasTrace(c), err
+}
+
+// findCollected reads the records of other keys only if they may refute a suspicion.
+func (l *Local) findCollected(q gcQuery,
+	suspects func(replicastate.Collected) bool) (replicastate.Collected, error) {
+	c, err := l.store.CollectedIn(q.T, q.Spans)
+	if err != nil || !suspects(c) {
+		return c, err
+	}
+	return l.store.Collected(q.T)
 }

@@ -248,8 +248,8 @@ func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 		if s.T >= m.Newest || !s.Raw.Versioned() {
 			return nil
 		}
-		found, err := askDestroyed.Of(ctx, m, s.T)
 		spans, _ := spansOn(m, served)
+		found, err := askDestroyed.Of(ctx, m, gcQuery{s.T, spans})
 		for _, d := range found {
 			for _, span := range keyrange.Overlapping(spans, d) {
 				s.noteFlaw(Flaw{Span: d.Within(span), Kind: Destroyed, Store: m.StoreID})
@@ -259,17 +259,24 @@ func (s *Snapshot) findDestroyed(ctx context.Context, served []Chunk) error {
 	})
 }
 
-// findDestroyed returns the spans whose records the store may have deleted after t, as GC does for
-// a dropped table.
-func (l *Local) findDestroyed(_ context.Context, t mvcc.TS) (out []Span, _ error) {
-	c, err := l.store.Collected(t)
+// findDestroyed returns the spans whose records the store may have deleted after T, as GC does for
+// a dropped table. Those outside of the query may be wrong.
+func (l *Local) findDestroyed(_ context.Context, q gcQuery) ([]Span, error) {
+	c, err := l.findCollected(q, func(c replicastate.Collected) bool {
+		return slices.ContainsFunc(listDestroyed(c),
+			func(s Span) bool { return keyrange.Touches(q.Spans, s) })
+	})
+	return listDestroyed(c), err
+}
+
+func listDestroyed(c replicastate.Collected) (out []Span) {
 	for _, d := range c.Destroyed {
-		// Early deletions precede the store's first record after t. They count as older than t.
+		// Early deletions precede the store's first record after T. They count as older than T.
 		if !d.Early {
 			out = append(out, scan.SpanOf(d.Start, d.End))
 		}
 	}
-	return out, err
+	return out
 }
 
 // noteFlaw notes a flaw that a read has found.

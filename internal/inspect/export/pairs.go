@@ -2,16 +2,15 @@ package export
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
@@ -142,6 +141,7 @@ func (c *Cluster) PrintPairs(ctx context.Context, o Options, w io.Writer,
 // sendBatches formats the rows of the reader's next chunk, and sends them in batches.
 func (c *Cluster) sendBatches(ctx context.Context, f Format, r *cluster.Reader, to lane) error {
 	var b batch
+	var keys mvcc.PrefixCache
 	send := func() error {
 		if err := to.room.Take(ctx, int64(len(b.lines))); err != nil {
 			return err
@@ -160,9 +160,7 @@ func (c *Cluster) sendBatches(ctx context.Context, f Format, r *cluster.Reader, 
 		} else {
 			key := row.Key[len(c.prefix):]
 			b.Rows, b.Bytes = b.Rows+1, b.Bytes+int64(len(key)+len(row.Value))
-			if b.lines, err = appendPair(b.lines, f, key, row); err != nil {
-				return err
-			}
+			b.lines = appendPair(b.lines, f, &keys, key, row)
 		}
 		if len(b.lines) < batchSize && len(b.bad) < batchErrors {
 			return nil
@@ -177,37 +175,30 @@ func (c *Cluster) sendBatches(ctx context.Context, f Format, r *cluster.Reader, 
 	return cmp.Or(err, sendErr)
 }
 
-// pairLine is a line of JSONL.
-type pairLine struct {
-	Key        string       `json:"key"`
-	KeyDecoded mvcc.KeyInfo `json:"key_decoded"`
-	Value      string       `json:"value"`
-	CommitTS   mvcc.TS      `json:"commit_ts,omitempty"`
-	CommitTime string       `json:"commit_time,omitempty"`
-	StartTS    mvcc.TS      `json:"start_ts,omitempty"`
-	StartTime  string       `json:"start_time,omitempty"`
-	ExpireTime uint64       `json:"expire_unix_seconds,omitempty"`
-}
-
 // appendPair appends the line of a row. key is the row's key as it is printed.
-func appendPair(dst []byte, f Format, key []byte, r *cluster.Row) ([]byte, error) {
+func appendPair(b []byte, f Format, keys *mvcc.PrefixCache, key []byte, r *cluster.Row) []byte {
+	const otherFields = 300
+	b = slices.Grow(b, 4*len(key)+2*len(r.Value)+otherFields)
 	if f == TSV {
-		dst = slices.Grow(dst, 2*len(key)+2*len(r.Value)+2)
-		dst = append(mvcc.AppendHex(dst, key), '\t')
-		return append(mvcc.AppendHex(dst, r.Value), '\n'), nil
+		b = append(mvcc.AppendHex(b, key), '\t')
+		return append(mvcc.AppendHex(b, r.Value), '\n')
 	}
-	line, err := json.Marshal(pairLine{Key: humanize.Hex(key),
-		KeyDecoded: mvcc.DescribeUserKey(r.Key), CommitTS: r.CommitTS,
-		CommitTime: r.CommitTS.RFC3339(), StartTS: r.StartTS, StartTime: r.StartTS.RFC3339(),
-		ExpireTime: r.Expire})
-	if err != nil {
-		return dst, err
+	keys.Advance(r.Key)
+	b = mvcc.AppendHex(append(b, `{"key":"`...), key)
+	b = keys.AppendJSON(append(b, `","key_decoded":`...), r.Key)
+	b = append(mvcc.AppendHex(append(b, `},"value":"`...), r.Value), '"')
+	if t := r.CommitTS; t != 0 {
+		b = strconv.AppendUint(append(b, `,"commit_ts":"`...), uint64(t), 10)
+		b = append(t.AppendRFC3339(append(b, `","commit_time":"`...)), '"')
 	}
-	// Insert the value afterwards, because package json would hold several copies of a large one.
-	const valueField = `"value":"`
-	at := bytes.LastIndex(line, []byte(valueField)) + len(valueField)
-	dst = append(slices.Grow(dst, len(line)+2*len(r.Value)+1), line[:at]...)
-	return append(append(mvcc.AppendHex(dst, r.Value), line[at:]...), '\n'), nil
+	if t := r.StartTS; t != 0 {
+		b = strconv.AppendUint(append(b, `,"start_ts":"`...), uint64(t), 10)
+		b = append(t.AppendRFC3339(append(b, `","start_time":"`...)), '"')
+	}
+	if r.Expire != 0 {
+		b = strconv.AppendUint(append(b, `,"expire_unix_seconds":`...), r.Expire, 10)
+	}
+	return append(b, "}\n"...)
 }
 
 // PrintKeys prints the keys from Lower to Upper that differ, with their values in hex. It needs no

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"strconv"
-	"time"
 
 	"github.com/tikv-repair/tikv-repair/internal/inspect/cluster"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -59,11 +58,9 @@ type lineEncoder struct {
 	// rowEncoders has an element for each definition of a table that a line has needed.
 	rowEncoders map[*tidb.TableInfo]rowEncoder
 
-	// prefix describes the key of the last line, and definitions are those of its table. If that is
-	// the key of a row, prefixJSON is its key_decoded, up to the handle.
+	// prefix describes the key of the last line, and definitions are those of its table.
 	prefix      mvcc.PrefixCache
 	definitions Definitions
-	prefixJSON  []byte
 	// table is the definition for the last line; nil if no schema has its table. tableFields are
 	// the fields table and partition of that line.
 	table       *Definition
@@ -147,10 +144,6 @@ func (e *lineEncoder) findTable(v *cluster.Row) {
 	if changed {
 		e.definitions = e.Schema.Of(v.Key, *key)
 	}
-	if changed && key.Kind == mvcc.KeyRow {
-		encoded, _ := json.Marshal(key) // it has only strings and numbers
-		e.prefixJSON = bytes.TrimSuffix(encoded, []byte("}"))
-	}
 	table := e.definitions.At(v.CommitTS)
 	if !changed && table == e.table {
 		return
@@ -197,19 +190,13 @@ func (e *lineEncoder) appendColumns(b []byte, field string, v *cluster.Row) []by
 // appendKeyInfo appends the mvcc.KeyInfo of the current key, as json.Marshal would. It also returns
 // the digits of an integer row id, or nil.
 func (e *lineEncoder) appendKeyInfo(b, user []byte) (_, digits []byte) {
-	if e.prefix.Info.Kind != mvcc.KeyRow { // such keys are rare in TiDB
-		encoded, _ := json.Marshal(mvcc.DescribeUserKey(user))
-		return append(b, encoded...), nil
-	}
-	b = append(b, e.prefixJSON...)
+	b = e.prefix.AppendJSON(b, user)
 	handle := e.prefix.Handle(user)
-	if len(handle) != 8 {
-		return append(tidb.AppendJSONHex(append(b, `,"common_handle":`...), handle), '}'), nil
+	if e.prefix.Info.Kind != mvcc.KeyRow || len(handle) != 8 {
+		return append(b, '}'), nil
 	}
 	const signBit = 1 << 63 // TiDB flips it
-	b = append(b, `,"handle":`...)
-	from, id := len(b), binary.BigEndian.Uint64(handle)^signBit
-	b = strconv.AppendInt(b, int64(id), 10)
+	from, id := bytes.LastIndexByte(b, ':')+1, binary.BigEndian.Uint64(handle)^signBit
 	if !e.isUnsigned || id < signBit {
 		return append(b, '}'), b[from:]
 	}
@@ -224,10 +211,4 @@ func appendNumber(b []byte, t mvcc.TS) []byte {
 	return append(strconv.AppendUint(append(b, '"'), uint64(t), 10), '"')
 }
 
-// appendTime appends t.RFC3339() as a string. Package time is fast only without the milliseconds.
-func appendTime(b []byte, t mvcc.TS) []byte {
-	b = t.Time().AppendFormat(append(b, '"'), time.RFC3339)
-	ms := t.Physical() % 1000
-	return append(b[:len(b)-len("Z")], '.', '0'+byte(ms/100), '0'+byte(ms/10%10), '0'+byte(ms%10),
-		'Z', '"')
-}
+func appendTime(b []byte, t mvcc.TS) []byte { return append(t.AppendRFC3339(append(b, '"')), '"') }
