@@ -68,7 +68,7 @@ func (o oldTable) rewind(t *testing.T, command string) (read, size int64) {
 		}
 	}
 	var out strings.Builder
-	env, counted := memEnv(nil, &out, &out), &many.SSTReads{FS: fs}
+	env, counted := memEnv(nil, &out, &out), &many.SSTReads{FS: fs, SkipsKeptRows: true}
 	env.FS = counted
 	line := fmt.Sprint(command, " --yes --deleted-rows /rows --failed-stores 1,5,9 --to-ts ", at,
 		" ", strings.Join(dirs, " "))

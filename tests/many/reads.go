@@ -14,12 +14,15 @@ import (
 type SSTReads struct {
 	fsys.FS
 	Bytes atomic.Int64
+	// SkipsKeptRows leaves out the copies of the deleted rows in the undo files.
+	SkipsKeptRows bool
 }
 
 // Open implements fsys.FS.
 func (fs *SSTReads) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 	f, err := fs.FS.Open(name, o...)
-	if err != nil || !strings.Contains(fs.PathBase(name), ".sst") {
+	if err != nil || !strings.Contains(fs.PathBase(name), ".sst") ||
+		fs.SkipsKeptRows && fs.PathBase(fs.PathDir(name)) == "deleted-rows" {
 		return f, err
 	}
 	return countedFile{f, &fs.Bytes}, nil
