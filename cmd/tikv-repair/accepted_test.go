@@ -174,6 +174,7 @@ func TestReleasedResumeNeverStartsTiDBWithoutItsSchema(t *testing.T) {
 // A second repair does not hide the loss of the first one.
 func TestLossOfAnEarlierRepairReachesResume(t *testing.T) {
 	p := withLostSchema(t)
+	p.want(0, "discard --force=old-data-unread") // otherwise the rewind would replace that repair
 	out, _ := p.want(0, "reset --to-ts 2026-11-21T04:58:20Z --force=most-rows-lost")
 	if strings.Contains(out, "PD, TiKV and TiDB") || strings.Contains(out, "When TiDB runs") {
 		t.Error("the second repair announces TiDB:", out)

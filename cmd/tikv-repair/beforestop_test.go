@@ -135,7 +135,7 @@ func (fs tornLogs) Open(name string, o ...vfs.OpenOption) (vfs.File, error) {
 	return fs.FS.Open(name, o...)
 }
 
-func TestOnlyLastingDamageRefusesBeforeTheStop(t *testing.T) {
+func TestDamageRefusesNoRewindBeforeTheStop(t *testing.T) {
 	p, opened := runningProd{prod: newServing(t)}, 0
 	p.disk = func(fs fsys.FS) fsys.FS { return tornLogs{fs, &opened} }
 	p.want(32, "reset --tiup prod --to-ts "+lateT, "Stop these servers?")
@@ -149,8 +149,9 @@ func TestOnlyLastingDamageRefusesBeforeTheStop(t *testing.T) {
 			p.write("/store0/db/"+name, string(b))
 		}
 	}
-	p.want(2, "reset --tiup prod --to-ts "+lateT, ".sst", "no server was stopped")
-	p.want(32, "recover --tiup prod --to-ts "+lateT, "Stop these servers?") // it heals
+	for _, command := range []string{"reset", "recover"} { // both heal
+		p.want(32, command+" --tiup prod --to-ts "+lateT, "Stop these servers?")
+	}
 }
 
 func TestQuestionNamesTheBrokenTasks(t *testing.T) {

@@ -74,8 +74,7 @@ func TestStatusListsEachStepOfResume(t *testing.T) {
 		}
 	}
 	discard := regexp.MustCompile(`discard --tiup prod --plan-id \S+`).FindString(out)
-	p.want(1, discard, "old-data-unread")
-	p.want(0, discard+" --force=old-data-unread")
+	p.want(0, discard) // resume has read the old data
 	out, _ = p.want(0, "status", `{"max-replicas":3}`)
 	if strings.Contains(out, reenter) || strings.Contains(out, backUp) {
 		t.Error("discard has not closed the steps:", out)

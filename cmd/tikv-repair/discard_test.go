@@ -94,7 +94,9 @@ func TestEarlyDiscardChangesNoDuty(t *testing.T) {
 		"one store":  {"multi5-lost3", twoStores, []string{recoverSurvivors, discard + " /store1"}},
 		"repeated": {"multi5-lost3", twoStores, []string{recoverSurvivors, discard + " /store1",
 			discard + twoStores, discard + " /pd" + twoStores}},
-		"second repair": {"multi5-lost3", twoStores, []string{recoverSurvivors, discard + twoStores,
+		// Both runs have the first discard. Otherwise the rewind would undo the first repair.
+		"second repair": {"multi5-lost3", twoStores, []string{recoverSurvivors,
+			"discard -y" + twoStores,
 			"reset --yes --quick --to-ts 2026-11-21T04:58:57Z --pd /pd" + twoStores,
 			discard + twoStores, discard + twoStores}},
 		"lost schema": {"multi5-lost3", lostSchema,

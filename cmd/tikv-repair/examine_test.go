@@ -268,7 +268,7 @@ func TestUnreadRowsAreNamed(t *testing.T) {
 	const recover = "recover --yes --pd /pd --failed-stores 1,5,9 /store0 /store1"
 	mem := fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())
 	says(t, fixtures.Clone(t, mem), 0, recover+" --quick", "Old data was not read",
-		"status lists", "Done in")
+		"resume reads it", "Done in")
 	out := says(t, mem, 0, recover, "hold the same data")
 	if strings.Contains(out, "not read") {
 		t.Error(out)

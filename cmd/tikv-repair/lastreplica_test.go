@@ -19,7 +19,7 @@ const unverified = "--force=rows-not-compared"
 
 // newProdOfThree returns a fixture as a cluster of tiup. The node h0:1 has /store0, and so on.
 func newProdOfThree(t *testing.T, fixture string) prod {
-	p := prod{newTwoSides(t, fixture), t, t.TempDir(), nil, nil}
+	p := prod{newTwoSides(t, fixture), t, t.TempDir(), nil, nil, false}
 	t.Setenv("TIUP_HOME", "/tiup")
 	t.Setenv("PATH", p.bin)
 	meta := "topology:\n  pd_servers: [{host: h0, data_dir: /pd}]\n  tikv_servers:\n"

@@ -165,6 +165,7 @@ func TestLaterFileOutlastsGC(t *testing.T) {
 // A second rewind deletes the previous versions of the first one's rows from the store.
 func TestLaterFileOutlastsAnEarlierT(t *testing.T) {
 	s := largeRewind(t)
+	s.check(many.Start(memfs.New(s.mem), s.dirs[0])) // otherwise the first one would be undone
 	s.run(0, "reset --yes --safe-point 1 --to-ts 5 --force=nothing-left --deleted-rows /second.jsonl",
 		s.dirs...)
 	s.check(s.mem.Rename("/now.jsonl", "/first.jsonl"))
@@ -389,4 +390,20 @@ func TestLaterFileAfterApply(t *testing.T) {
 		t.Errorf("%d bytes differ from the %d of recover", len(got), len(want))
 	}
 	s.run(0, "discard --yes", s.dirs...)
+}
+
+func TestDamagedSchemaMakesTheFileIncomplete(t *testing.T) {
+	s := newSite(t, "tidb-torn-in-job")
+	r := s.runRewind("recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd")
+	dir := s.dirs[0] + "/tikv-repair/" + r.Plan.PlanID + "/deleted-rows/"
+	names := slices.Sorted(slices.Values(must(s.mem.List(dir))))
+	values := slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, "default") })
+	schema := dir + slices.MaxFunc(values,
+		func(a, b string) int { return len(s.file(dir+a)) - len(s.file(dir+b)) })
+	content := s.file(schema)
+	clear(content[:len(content)*9/10])
+	s.replaceFile(schema, content)
+	if saved := s.saveLater(2, s.dirs...); !saved.LacksSchema {
+		t.Errorf("%+v", saved)
+	}
 }

@@ -15,7 +15,6 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/cmd/internal/readcmd"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
-	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 )
@@ -77,7 +76,6 @@ func addCommands(c *term.App) {
 		a.addDeploymentSupport(cmd)
 	}
 	// If a suggested next step needs a flag that reset lacks, suggest recover instead.
-	a.Instead = map[string]hint.Command{"reset": hint.Args("recover --to-ts T")}
 	a.Root.RunE = a.printStartScreen
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()

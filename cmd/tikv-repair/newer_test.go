@@ -331,7 +331,7 @@ func TestNewerRecordTypesAreLeftAlone(t *testing.T) {
 			w.expectUnsupported(name+" of type 'X'", threeStores, "recover"+threeStores,
 				"mend --key all --other-store /store1 --other-store /store2 /store0")
 			if c.cf == "lock" { // reset searches for no damage, and meets the record itself
-				w.run(2, "reset --yes --safe-point 1 --to-ts 470610560755433477"+threeStores,
+				w.run(1, "reset --yes --safe-point 1 --to-ts 470610560755433477"+threeStores,
 					append([]string{"a newer TiKV may have"}, deletingAdvice...)...)
 			}
 			if c.n > 1 {

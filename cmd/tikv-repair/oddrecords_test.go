@@ -78,8 +78,9 @@ func TestUndecodableRecords(t *testing.T) {
 		t.Run(r.CF+" "+humanize.Hex(r.Key), func(t *testing.T) {
 			mem := withRecords(t, "v857-levels", "/data", r)
 			advice, _ := runOn(t, mem, 1, "check", "/data")
-			if _, refusal := runOn(t, mem, 2, resetOdd...); !advisedMend.MatchString(refusal) {
-				t.Errorf("reset does not name mend:\n%s", refusal)
+			_, refusal := runOn(t, mem, 1, resetOdd...)
+			if !strings.Contains(refusal, "unreadable-keys") {
+				t.Errorf("reset does not name the loss:\n%s", refusal)
 			}
 			if out := followAdvice(t, mem, advice); !strings.Contains(out, humanize.Hex(r.Key)) {
 				t.Errorf("mend does not name the record:\n%s", out)

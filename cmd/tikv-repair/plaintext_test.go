@@ -229,7 +229,7 @@ func TestNoFileHasPlaintextOfAnEncryptedStore(t *testing.T) {
 				w := newSecretCluster(t, c.fixture, isEncrypted, c.damage)
 				w.want(0, c.repair+" --yes --html /page.html"+withKey+secretStores)
 				w.want(0, "status"+secretStores)
-				w.want(0, "discard --yes --force=rows-not-saved"+withKey+secretStores)
+				w.want(0, "discard --yes --force=rows-not-saved,old-data-unread"+withKey+secretStores)
 				leaks := w.leaks()
 				isExposed := func(name string) bool { return strings.HasSuffix(name, c.exposed) }
 				if isEncrypted && leaks != nil ||

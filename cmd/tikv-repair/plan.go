@@ -29,7 +29,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// planOptions are the flags of plan, recover and reset. Not every command has all of them.
+// planOptions are the flags of plan, recover and reset.
 type planOptions struct {
 	writeFlags          // plan has only force
 	failed, tiflash     []string
@@ -37,14 +37,15 @@ type planOptions struct {
 	allocID             uint64
 	winners, tombstones []string
 	// pd are the directories of --pd, and out is the file of -o.
-	pd  []string
-	out string
-	// quick is a flag of recover and reset.
-	quick              bool
-	deletedRows        string
-	raftLost           bool   // recover
-	storeID, clusterID uint64 // recover
-	recreate           term.IDs
+	pd          []string
+	out         string
+	recreate    term.IDs
+	deletedRows string
+	// plan lacks the flags from here on.
+	quick, raftLost    bool
+	storeID, clusterID uint64
+	// inherited are flags of a repair that this one has undone.
+	inherited []hint.Flag
 }
 
 func (o *planOptions) add(f *pflag.FlagSet) {

@@ -82,7 +82,7 @@ func (a *app) checkRunningCluster(cmd *cobra.Command, o *planOptions, planner pl
 		outlook.Problems = append(outlook.Problems,
 			a.FindEarlierRewinds(ctx, dirs, planner.ToTS)...)
 	}
-	isNeedless := run.MakesStopNeedless(cmd.Name(), outlook)
+	isNeedless := run.MakesStopNeedless(o.quick, outlook)
 	// A step of the script only stops the servers. It does not know the repair that will follow.
 	if run.Reports != nil && !isNeedless && os.Getenv(scriptStepEnv) == "" {
 		if err := a.dryRunRepair(cmd, o, run, &outlook); err != nil {

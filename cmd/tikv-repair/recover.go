@@ -21,16 +21,47 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
-func (a *app) recoverCmd() *cobra.Command {
-	var o planOptions
-	cmd := term.Command("recover", func(cmd *cobra.Command, args []string) error {
-		return a.repairCluster(cmd, "recover", args, &o)
+func (a *app) recoverCmd() *cobra.Command { return a.newRepairCmd("recover", new(planOptions)) }
+
+// resetCmd returns reset, which is short for recover --quick --to-ts. Its help has only the flags
+// of a plain rewind.
+func (a *app) resetCmd() *cobra.Command {
+	o := new(planOptions)
+	cmd := a.newRepairCmd("reset", o)
+	checkFlags := cmd.PreRunE
+	cmd.PreRunE = func(cmd *cobra.Command, args []string) error {
+		if o.toTS == "" {
+			return datadir.MissingTime("to-ts")
+		}
+		o.quick = true
+		return checkFlags(cmd, args)
+	}
+	cmd.Flag("to-ts").Usage = "delete all commits after time `T`, or: consistent"
+	for _, name := range []string{"quick", "failed-stores", "tiflash-stores", "alloc-id", "winner",
+		"tombstone", "raft-lost", "store-id", "cluster-id", "output", "look-in"} {
+		cmd.Flag(name).Hidden = true
+	}
+	return cmd
+}
+
+// asRecover spells a command line of reset out.
+func asRecover(cmd *cobra.Command, args []string) []string {
+	i := slices.Index(args, "reset")
+	if cmd.Name() != "reset" || i < 0 {
+		return args
+	}
+	return slices.Concat(args[:i], []string{"recover", "--quick"}, args[i+1:])
+}
+
+func (a *app) newRepairCmd(name string, o *planOptions) *cobra.Command {
+	cmd := term.Command(name, func(cmd *cobra.Command, args []string) error {
+		return a.repairCluster(cmd, args, o)
 	})
 	cmd.PreRunE = func(*cobra.Command, []string) error {
 		if o.out != "" && !o.dryRun {
 			return term.Usagef("-o keeps a plan for later: add --dry-run")
 		}
-		return a.checkRepairFlags(cmd, &o)
+		return a.checkRepairFlags(cmd, o)
 	}
 	f := cmd.Flags()
 	o.add(f)
@@ -69,54 +100,65 @@ func (a *app) rowsFileOptions(o *planOptions) (r deletedrows.Options, err error)
 	return r, err
 }
 
-// repairCluster runs recover or reset. It turns the flags into the options of the driver, runs the
-// repair, and prints its result.
-func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
-	o *planOptions) error {
+// clusterRun is a run of recover or reset that is ready for the driver.
+type clusterRun struct {
+	stores  []term.Store
+	options repair.ClusterOptions
+	// last is the state of the last repair. If a store refuses because that one is unfinished,
+	// addAdvice adds the next step for the entire cluster to the error.
+	last      undo.State
+	addAdvice func(error) error
+}
+
+// prepareRun reaches the stores, and turns the flags into the options of the driver.
+func (a *app) prepareRun(cmd *cobra.Command, dirs []string, o *planOptions) (*clusterRun, error) {
+	ctx, command := cmd.Context(), cmd.Name()
 	// Several stores are fine, unless a flag such as --raft-dir would name one path for two.
 	if err := a.OneStore(dirs); err != nil {
-		return err
+		return nil, err
 	}
 	deletedRows, err := a.rowsFileOptions(o)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	stores, err := a.reachOnce(dirs)
-	if err != nil {
-		return err
+	r := new(clusterRun)
+	if r.stores, err = a.reachOnce(dirs); err != nil {
+		return nil, err
 	}
-	o.pd = a.withoutRetired(cmd.Context(), o.pd)
+	o.pd = a.withoutRetired(ctx, o.pd)
 	planner, pdReports, err := a.buildPlanOptions(command, o)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := a.nameStores(&planner, o, pdReports); err != nil {
-		return err
+		return nil, err
 	}
-	// Check for an unfinished earlier repair. If a store refuses later because of such a repair,
-	// addAdvice adds the next step for the entire cluster to the error.
-	last, addAdvice, err := a.checkBeforeRepair(cmd.Context(), command, stores, o.pd...)
+	if r.last, r.addAdvice, err = a.checkBeforeRepair(ctx, command, r.stores, o.pd...); err != nil {
+		return nil, err
+	}
+	r.options = repair.ClusterOptions{Command: command, Plan: planner, PD: pdReports,
+		DryRun: o.dryRun, Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
+		Version: a.Version, Say: a.Say, Step: a.sayStep, RaftLost: o.raftLost,
+		StoreID: o.storeID, ClusterID: o.clusterID, DeletedRows: deletedRows, Typed: o.inherited}
+	return r, recommend.RefuseLostRepair(command, r.last.Coverage)
+}
+
+// repairCluster runs recover or reset, and prints its result.
+func (a *app) repairCluster(cmd *cobra.Command, dirs []string, o *planOptions) error {
+	run, replaced, err := a.prepareOnOriginalStores(cmd, dirs, o)
 	if err != nil {
 		return err
 	}
-	if err := recommend.RefuseLostRepair(command, last.Coverage); err != nil {
-		return err
-	}
-	options := repair.ClusterOptions{Command: command, Plan: planner, PD: pdReports,
-		DryRun: o.dryRun, Quick: o.quick, Now: a.Now(), Threads: a.Threads, Memory: int64(a.Memory),
-		Version: a.Version, Say: a.Say, Step: a.sayStep, RaftLost: o.raftLost,
-		StoreID: o.storeID, ClusterID: o.clusterID, DeletedRows: deletedRows}
+	command, options, planner := cmd.Name(), run.options, run.options.Plan
 	// A rewind writes many SSTs, and gains from spare threads. But each thread of Go has its own
 	// caches of the heap, which a small --memory cannot afford.
 	mayRewind := planner.ToTS != 0 || planner.Consistent
 	if a.SpareThreads != nil && mayRewind && a.Memory > 128<<20 {
 		a.SpareThreads()
 	}
-	if command == "recover" {
-		options.Foresee = func(f repair.Forecast) {
-			if line := render.Forecast(f); line != "" {
-				a.Say("%s", line)
-			}
+	options.Foresee = func(f repair.Forecast) {
+		if line := render.Forecast(f); line != "" {
+			a.Say("%s", line)
 		}
 	}
 	// screen renders the preview and the result. With --verbose it may suggest another T, so it
@@ -124,10 +166,11 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 	screen := a.screen(command, planner.Forced)
 	screen.Consistent = term.WithT(a.Args, term.Consistent)
 	screen.History = hint.Say("`history %D`", dirs).With
-	// Only recover gets this, because reset cannot run without a T or with lost stores. There is no
-	// choice either if some stores have this rewind already.
-	if command == "recover" && !last.Coverage.RewindsTo(planner.ToTS) {
-		screen.WithT = func(value string) hint.Message { return term.WithT(a.Args, value) }
+	screen.Replaces, screen.IsStillInPlace = replaced, o.dryRun
+	if !run.last.Coverage.RewindsTo(planner.ToTS) { // otherwise some stores have this rewind already
+		screen.WithT = func(value string) hint.Message {
+			return term.WithT(asRecover(cmd, a.Args), value)
+		}
 	}
 	// The driver calls Show with the preview. If it then refuses, its error names only the first
 	// problem. shown keeps all problems, so that explainRefusal can name them.
@@ -141,10 +184,13 @@ func (a *app) repairCluster(cmd *cobra.Command, command string, dirs []string,
 		a.ShowDoc(screen.Cluster(s))
 		screen.NotePreview(s)
 	}
-	res, err := a.runCluster(cmd.Context(), stores, o.pd, o.yes, options)
-	err = a.explainRefusal(screen, shown, addAdvice(err))
+	res, err := a.runCluster(cmd.Context(), run.stores, o.pd, o.yes, options)
+	err = a.explainRefusal(screen, shown, run.addAdvice(err))
+	if replaced != "" && !o.dryRun && (res == nil || res.State == commit.StateRefused) {
+		a.Warn("%s stays undone: the stores are not repaired now", replaced)
+	}
 	if err == nil && res != nil {
-		err = a.finishPD(command, res, pdReports, dirs, o)
+		err = a.finishPD(command, res, options.PD, dirs, o)
 	}
 	if err == nil && o.out != "" {
 		err = a.keepPlan(res, o.out)
@@ -227,34 +273,8 @@ func (a *app) runCluster(ctx context.Context, dirs []term.Store, pdDirs []string
 	}
 	// AtAll returns an rpc.Client for each directory. Typed are flags of this command line. The
 	// undo files keep them, so that status can repeat them in its advice.
-	o.PDDirs, o.Typed = a.AtAll(pdMembers), undo.Repeatable(a.Typed())
+	o.PDDirs, o.Typed = a.AtAll(pdMembers), undo.Repeatable(slices.Concat(o.Typed, a.Typed()))
 	a.Track(dirs) // the progress display sums up the work on these stores
 	defer a.WarnOfMemory()
 	return repair.Cluster(ctx, a.AtAll(dirs), o)
-}
-
-// resetCmd returns the command reset, which rewinds the given stores to the time of --to-ts. It
-// only checks the flags; repairCluster does the work.
-func (a *app) resetCmd() *cobra.Command {
-	var o planOptions
-	cmd := term.Command("reset", func(cmd *cobra.Command, args []string) error {
-		return a.repairCluster(cmd, "reset", args, &o)
-	})
-	cmd.PreRunE = func(*cobra.Command, []string) error {
-		if o.toTS == "" {
-			return datadir.MissingTime("to-ts")
-		}
-		return a.checkRepairFlags(cmd, &o)
-	}
-	f := cmd.Flags()
-	f.StringVar(&o.toTS, "to-ts", "", "delete all commits after time `T`, or: consistent")
-	f.StringVar(&o.safePoint, "safe-point", "", "GC safe point of the cluster, a `TSO`")
-	f.Var((*term.Places)(&o.pd), "pd",
-		"data `directory` of the stopped PD; repeat for more members")
-	o.addForce(f)
-	f.BoolVar(&o.quick, "quick", false, term.QuickHelp)
-	o.addDeletedRows(f)
-	o.addAsk(f)
-	a.StoreFlags(f)
-	return cmd
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
@@ -29,11 +31,13 @@ func servingAfterQuick(t *testing.T, damage func(prod)) prod {
 	pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:] // PD runs
 	p := newLostSite(t, pd.URL)
 	damage(p)
-	p.want(0, recoverSite, "Old data was not read", "status lists")
+	p.want(0, recoverSite, "Old data was not read", "resume reads it")
 	p.want(0, "status", "Still open, when TiKV serves", "Old data is still unread")
 	p.want(0, "clean h1")
 	pd.tikvStopped()
-	p.want(0, "resume", "--quick has skipped", "Compare the replicas", "tikv-repair status")
+	p.isLarge = true
+	p.want(0, "resume", "the repair has skipped", "Compare the replicas", "tikv-repair status")
+	p.isLarge = false
 	for _, dir := range strings.Fields(twoStores) {
 		if err := many.Start(memfs.New(p.far), dir); err != nil {
 			t.Fatal(err)
@@ -94,9 +98,7 @@ func TestOldDataStaysOpenUntilItIsRead(t *testing.T) {
 func TestDeferredCheckFindsAMissingValue(t *testing.T) {
 	p := servingAfterQuick(t, func(p prod) {
 		for _, dir := range strings.Fields(twoStores) {
-			must(many.AddSST(memfs.New(p.far), dir, 6, time.Unix(1, 0), []report.Record{{
-				CF: scan.CFWrite, Key: mvcc.DataKey([]byte("y"), 6),
-				Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 5}.Append(nil)}}))
+			addValuelessRow(p.far, dir)
 		}
 	})
 	check := p.openReads()[0]
@@ -173,6 +175,41 @@ func TestDeferredCheckBesideAWriter(t *testing.T) {
 			dir).CombinedOutput()
 		if err != nil || !strings.Contains(string(out), "write records") {
 			t.Fatalf("%v\n%s", err, out)
+		}
+	}
+}
+
+// addValuelessRow gives a store an old version whose long value is missing.
+func addValuelessRow(fs *vfs.MemFS, dir string) {
+	must(many.AddSST(memfs.New(fs), dir, 6, time.Unix(1, 0), []report.Record{{
+		CF: scan.CFWrite, Key: mvcc.DataKey([]byte("y"), 6),
+		Value: mvcc.Write{Type: mvcc.WritePut, StartTS: 5}.Append(nil)}}))
+}
+
+func TestResumeReadsTheOldDataOfReset(t *testing.T) {
+	for _, isDamaged := range []bool{false, true} {
+		pd := playPD(t)
+		pd.answers["GET /pd/api/v1/members"] = pd.answers["GET /pd/api/v1/members"][1:] // PD runs
+		p := newLostSite(t, pd.URL)
+		if isDamaged {
+			addValuelessRow(p.far, "/store0")
+		}
+		out, _ := p.want(0, "reset --failed-stores h2,h3 --to-ts "+lateT, "Old data was not read")
+		if strings.Contains(out, "Done and verified") {
+			t.Error(out)
+		}
+		p.want(0, "clean h1")
+		pd.tikvStopped()
+		open := 0
+		if isDamaged {
+			out, _ = p.want(1, "resume", "TiKV is serving", "lost-value", "check --tiup prod")
+			open = 2
+		} else {
+			out, _ = p.want(0, "resume", "doing: Compare the replicas")
+		}
+		_, left, _ := strings.Cut(out, "Left for you")
+		if got := p.openReads(); len(got) != open || strings.Contains(left, "Compare the") != isDamaged {
+			t.Errorf("damaged: %v; open: %q\n%s", isDamaged, got, out)
 		}
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/crc32"
-	"regexp"
 	"strings"
 	"testing"
 
@@ -40,8 +39,6 @@ func raiseSequenceOfApplyState(sst []byte) {
 	binary.LittleEndian.PutUint32(sst[blockSize+1:], (sum>>15|sum<<17)+0xa282ead8)
 }
 
-var printedRecover = regexp.MustCompile(`tikv-repair (recover .*)`)
-
 // refuseDamage runs a command that must name a damaged file, and leave its store as it is. It
 // returns the messages.
 func (w withPDs) refuseDamage(line, file string) string {
@@ -57,39 +54,30 @@ func (w withPDs) refuseDamage(line, file string) string {
 	return said.String()
 }
 
-func TestResetRefusesDamageThatItMeets(t *testing.T) {
+// reset mends the damage that it meets, and leaves a step that finds the rest.
+func TestResetLeavesNoDamageUnnamed(t *testing.T) {
 	for name, c := range metDamages {
 		t.Run(name, func(t *testing.T) {
 			w := withFixture(t, c.fixture)
 			w.editEach([]string{c.file}, c.edit)
-			w.refuseDamage("reset --dry-run "+c.flags+threeStores, c.file)
-			said := w.refuseDamage("reset --yes "+c.flags+threeStores, c.file)
-			next := printedRecover.FindStringSubmatch(said)
-			if next == nil {
-				t.Fatalf("no recover is printed:\n%s", said)
+			out := w.run(0, "reset --yes "+c.flags+threeStores, "Done")
+			if !bytes.Contains(out, []byte(c.file)) {
+				w.run(0, "status"+threeStores, "check --checksums")
+				w.run(1, "check --checksums"+threeStores, c.file)
+				w.run(0, "recover --yes --pd /pd"+threeStores, c.file)
 			}
-			w.run(0, next[1]+" --yes", "Done")
 			w.run(0, "check /pd"+threeStores)
 		})
 	}
 }
 
-func TestResetRefusesDamagedBlobFile(t *testing.T) {
+func TestResetMendsDamagedBlobFile(t *testing.T) {
 	w := withFixture(t, "single-titan")
 	const dir = "/data/db/titandb"
 	w.editEach(w.filesIn(dir, ".blob"), func(b []byte) { clear(b[100 : len(b)-100]) })
-	line := "reset --yes --force=unreadable-rows --safe-point 1 --to-ts 470610483541180419 /data"
-	if said := w.refuseDamage(line, dir); !printedRecover.MatchString(said) {
-		t.Errorf("no recover is printed:\n%s", said)
-	}
-}
-
-func TestQuickRewindMendsDamageThatItMeets(t *testing.T) {
-	c := metDamages["apply state"]
-	w := withFixture(t, c.fixture)
-	w.editEach([]string{c.file}, c.edit)
-	w.run(0, "recover --quick --yes "+c.flags+threeStores, c.file, "Done")
-	w.run(0, "check /pd"+threeStores)
+	w.run(0, "reset --yes --safe-point 1 --to-ts 470610483541180419 /data", dir,
+		"restored from the raft logs")
+	w.run(0, "check /data")
 }
 
 // The file gets its damage after the plan was made.

@@ -9,6 +9,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/render"
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/compat"
+	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/problem"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
@@ -20,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 func (a *app) resumeCmd() *cobra.Command {
@@ -150,7 +152,11 @@ func (a *app) resume(cmd *cobra.Command, o resume.Options, yes bool) error {
 			*listFlag(cmd, "without"), cmd.Flag("without").Changed = names, names != nil
 		}
 	}
+	if err == nil && res.State == resume.StateDone && len(o.Cluster.Unread.Dirs) > 0 {
+		a.readOldDataInService(cmd.Context(), o.Cluster.Unread)
+	}
 	if res != nil {
+		res.Left = a.ClosingNotes().WithoutDoneRereads(o.Cluster.Unread, res.Left)
 		res.Left = a.spellClosing(res.Left)
 		if err == nil && res.State != resume.StateDryRun {
 			a.noteSteps(res.Left)
@@ -188,6 +194,17 @@ func (a *app) freeLinksInService(ctx context.Context, dirs []string) (int64, err
 		return 0, err
 	}
 	return a.FreeLinks(ctx, dirs)
+}
+
+// readOldDataInService reads what a quick repair has skipped. The cluster serves by now, so a
+// failure does not keep resume from printing the steps that are left.
+func (a *app) readOldDataInService(ctx context.Context, u undo.Unread) {
+	defer a.Track(nil)
+	if err := a.reconnect(ctx); err != nil {
+		a.Warn("resume has not read the old data: %s", errs.Reason(err))
+	} else if err := a.ReadOldData(ctx, u); err != nil {
+		a.FailWith(err)
+	}
 }
 
 // newGate returns the check before the start of stores. forced are the values of --force.

@@ -236,7 +236,7 @@ func TestRowsFileReplacesNoFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	before := fixtures.Tree(t, s.mem, "/", "")
-	for file, why := range map[string]string{first.File: "it exists", "/data": "it exists",
+	for file, why := range map[string]string{first.File: "exists", "/data": "exists",
 		"/data/rows": "a data directory", "/data/snap/rows": "a data directory",
 		"/nowhere/rows": "does not exist", "-": "standard output"} {
 		_, said := s.run(16, reset+" --yes --deleted-rows "+file, s.dirs...)
@@ -301,19 +301,18 @@ func TestRowsFileSurvivesAPowerCut(t *testing.T) {
 	}
 }
 
-func TestRepeatedRewindClaimsNoAbsentRowsFile(t *testing.T) {
+func TestRepeatedRewindWritesAnAbsentRowsFile(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	first := s.runRewind(reset).DeletedRows
 	_, said := s.run(16, reset+" --yes --deleted-rows /other.jsonl", s.dirs...)
 	if !strings.Contains(said, first.File) {
 		t.Error(said)
 	}
-	if err := s.mem.Remove(first.File); err != nil {
-		t.Fatal(err)
-	}
-	if got := s.runRewind(reset).DeletedRows; got.Saved || got.NotSaved != deletedrows.Missing {
+	s.check(s.mem.Rename(first.File, "/moved"))
+	if got := s.runRewind(reset).DeletedRows; !got.Saved {
 		t.Errorf("%+v", got)
 	}
+	s.demandSameFile(first.File, "/moved")
 }
 
 func TestDamageAdvisesNoRowsFile(t *testing.T) {
@@ -326,7 +325,7 @@ func TestDamageAdvisesNoRowsFile(t *testing.T) {
 	}
 }
 
-func TestOnlyANamedRowsFileStopsARepair(t *testing.T) {
+func TestOnlyANamedRowsFileFailsARepair(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	s.inject = func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, ".jsonl") {
@@ -334,9 +333,12 @@ func TestOnlyANamedRowsFileStopsARepair(t *testing.T) {
 		}
 		return nil
 	}
-	before := fixtures.Tree(t, s.mem, "/", "")
-	s.run(8, reset+" --yes --deleted-rows /rows.jsonl", s.dirs...)
-	fixtures.SameTree(t, "after the failure", fixtures.Tree(t, s.mem, "/", ""), before)
+	_, said := s.run(8, reset+" --yes --deleted-rows /rows.jsonl", s.dirs...)
+	if !strings.Contains(said, "the rewind is done") || !strings.Contains(said, "deleted-rows /data") {
+		t.Error(said)
+	}
+	s.run(1, "discard --yes", s.dirs...)
+	s.run(0, "undo --yes", s.dirs...)
 	for _, run := range []string{"first", "second"} {
 		out, _ := s.run(0, reset+" --yes", s.dirs...)
 		result := out[strings.LastIndex(out, "Data loss\n"):]

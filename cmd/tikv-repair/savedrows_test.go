@@ -15,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
+	"github.com/tikv-repair/tikv-repair/tests/many"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
 
@@ -284,6 +285,7 @@ func TestIncompleteFileBlocksNoOtherRewind(t *testing.T) {
 		r := s.runRewind(fmt.Sprint("reset --safe-point 1 --force=most-rows-lost --to-ts ", to))
 		s.check(s.mem.Remove(r.DeletedRows.File))
 		ids = append(ids, r.Plan.PlanID)
+		s.check(many.Start(memfs.New(s.mem), s.dirs[0])) // so the next rewind undoes nothing
 	}
 	s.check(s.mem.RemoveAll(path.Join(s.dirs[0], "tikv-repair", ids[1], "deleted-rows")))
 	got := []string{s.saveLater(2, s.dirs...).RepairID, s.saveLater(0, s.dirs...).RepairID}

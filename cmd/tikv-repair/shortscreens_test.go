@@ -24,7 +24,7 @@ func newThreeHosts(t *testing.T, s screens.LostSite) prod {
 }
 
 func newThreeHostsWithPD(t *testing.T, s screens.LostSite, pdURL string) prod {
-	p := prod{newTwoSides(t, s.Fixture), t, t.TempDir(), []string{"h2", "h3"}, nil}
+	p := prod{newTwoSides(t, s.Fixture), t, t.TempDir(), []string{"h2", "h3"}, nil, false}
 	t.Setenv("TIUP_HOME", "/tiup")
 	t.Setenv("PATH", p.bin)
 	p.program("tiup", `echo "$*" >> "$0.log"`)

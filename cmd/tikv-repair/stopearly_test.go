@@ -47,7 +47,7 @@ func checkWithOldRows(t *testing.T, fixture, stores, flags string,
 	return out.String(), float64(read) / float64(size)
 }
 
-func allAreLarge(e *term.Env) { e.LargeStore = 1 }
+func allAreLarge(e *term.Env) { e.LongRead = 1 }
 
 // Without a quorum, large stores get the advice of the full check, with --quick, and stay unread.
 func TestCheckStopsWhenItKnowsEnough(t *testing.T) {

@@ -5,8 +5,6 @@ import (
 	"os"
 	"testing"
 
-	"github.com/tikv-repair/tikv-repair/engine/fsys"
-	"github.com/tikv-repair/tikv-repair/tests/memfs"
 	"github.com/tikv-repair/tikv-repair/tests/promise"
 )
 
@@ -15,9 +13,6 @@ import (
 func TestStoredDeletedRows(t *testing.T) {
 	for _, file := range promise.Files(t, "deleted-rows.jsonl") {
 		s, stored := newSite(t, "tidb-torn-in-job"), must(os.ReadFile(file))
-		if err := fsys.WriteFileSync(memfs.New(s.mem), "/lost.jsonl", stored, ""); err != nil {
-			t.Fatal(err)
-		}
 		s.run(0, "recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd "+
 			"--deleted-rows /lost.jsonl --yes", s.dirs...)
 		if !bytes.Equal(s.file("/lost.jsonl"), stored) {

@@ -161,7 +161,7 @@ func TestParsePrinted(t *testing.T) {
 	for text, good := range map[string]bool{
 		"or: tikv-repair reset --to-ts consistent '/a b' --yes; then --other": true,
 		"tikv-repair check /d tells more. Leave out --other":                  true,
-		"or: tikv-repair reset --to-ts T '/a b' --failed-stores 3":            false,
+		"or: tikv-repair reset --to-ts T '/a b' --other-store /c":             false,
 		"$ tikv-repair check \\\n  --force=damaged-file DIR":                  false,
 		"`tikv-repair recover --force=no-such-problem`":                       false,
 		"tikv-repair check --memory much DIR":                                 false,
@@ -430,8 +430,7 @@ func TestAdviceKnowsItsCommand(t *testing.T) {
 	t.Parallel()
 	s := newOddStore(t, "multi3-merging-late", "/store0")
 	out := s.run("reset", "--to-ts", "2026-11-21T05:57:20Z", "--safe-point", "0", "--dry-run")
-	if n := strings.Count(out, "--failed-stores"); n == 0 ||
-		n != strings.Count(out, "tikv-repair recover --to-ts T --failed-stores") {
+	if !strings.Contains(out, "with --failed-stores 1,4") {
 		t.Errorf("reset:\n%s", out)
 	}
 	s = newOddStore(t, "single-levels", "/data")

@@ -38,10 +38,12 @@ type prod struct {
 	down []string // the hosts that are silent
 	// running are the stores whose locks TiKV holds.
 	running []string
+	// isLarge makes each reading of old data count as long.
+	isLarge bool
 }
 
 func newProd(t *testing.T, pdURL string) prod {
-	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir(), []string{"h3"}, nil}
+	p := prod{newTwoSides(t, "multi5-lost3"), t, t.TempDir(), []string{"h3"}, nil, false}
 	t.Setenv("TIUP_HOME", "/tiup")
 	t.Setenv("PATH", p.bin)
 	p.program("tiup", `echo "$*" >> "$0.log"`)
@@ -102,6 +104,9 @@ func (p prod) want(status int, line string, texts ...string) (string, []string) 
 			far.FS = storesInUse{far.FS, p.running}
 		}
 		term.ServeFar(context.Background(), far, addCommands, pipes)
+	}
+	if p.isLarge {
+		allAreLarge(&e)
 	}
 	var mu sync.Mutex
 	var tried []string
@@ -176,7 +181,7 @@ func TestTiupFromStopToService(t *testing.T) {
 	// h2 answers, and still has its old data.
 	p.want(0, "resume", "all regions have a leader",
 		"scale-in prod --force -N h2:3,h2:4,h3:5,h3:4000",
-		"tikv-repair check --tiup prod --checksums")
+		"doing: Look for damage in the old data")
 	p.want(0, "clean h1", "Nothing was written")
 	p.want(0, "check --checksums", "Check 2 directories", "all checksums match")
 	if want := `cluster stop prod -y -N h1:4000

@@ -60,7 +60,7 @@ func TestTiupKeepsLostStoresInALaterRepair(t *testing.T) {
 	first, _ := p.want(0, recoverProd+" --to-ts consistent")
 	to, _, _ := strings.Cut(strings.SplitN(first, "match the plan at ", 2)[1], " ")
 	p.want(0, "clean")
-	p.want(0, fmt.Sprint("reset --quick --to-ts ", must(strconv.Atoi(to))-1000<<18), "Done")
+	p.want(0, fmt.Sprint("reset --yes --to-ts ", must(strconv.Atoi(to))-1000<<18), "Done")
 	p.want(0, "resume -n", "lost at reset-", "Tell PD which stores are lost: 1 (")
 }
 

@@ -113,7 +113,7 @@ func TestTiupAdvisesQuickWhileSurvivorsRun(t *testing.T) {
 		far.FS = storesInUse{far.FS, []string{"/store"}}
 		term.ServeFar(t.Context(), far, addCommands, pipes)
 	}
-	e.LargeStore = 1
+	e.LongRead = 1
 	newApp(e).Run(t.Context(), []string{"check", "--tiup", "prod"})
 	contains(t, lastCommand(t, out.String()), "recover ", " --quick")
 }

@@ -35,7 +35,7 @@ func (c *Cluster) Arguments(ctx context.Context) (Arguments, error) {
 	a.PD = members.Dirs()
 	// The planner needs the nodes in --failed-stores as ids, or as addresses that PD knows.
 	a.FailedStores = c.failedNonNodes()
-	if r.Command == "recover" && !r.HasPD && len(members) == 0 {
+	if r.isNewRepair() && !r.HasPD && len(members) == 0 {
 		err = c.addFailedIDs(ctx, &a)
 	} else {
 		c.addFailedAddresses(ctx, &a)

@@ -68,6 +68,10 @@ func Repaired(in restart.Input, p *Plan) restart.Input {
 	return in
 }
 
+// LeavesOldDataUnread tells whether a store has skipped its old data for the plan. The repair is
+// then not verified, and the readings of restart.Reread are open until they have passed.
+func (p *Plan) LeavesOldDataUnread() bool { return p.AfterRepair != nil && p.AfterRepair.Quick }
+
 // withPeerIDs returns a copy of peers with the peer ids filled in. The descriptors in the plan
 // still list the destroyed peers.
 func withPeerIDs(p *Plan, peers []restart.DestroyedPeer) []restart.DestroyedPeer {

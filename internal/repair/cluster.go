@@ -21,7 +21,7 @@ import (
 
 // ClusterOptions configures a repair of all stores. Nothing is written before Confirm returns.
 type ClusterOptions struct {
-	Command string // reset or recover
+	Command string // its name, for messages and undo files
 	// Typed are the flags that the operator has typed. `status` repeats them in its advice.
 	Typed []hint.Flag
 	// Plan has the options for the planner.
@@ -69,9 +69,8 @@ type ClusterOptions struct {
 	// onePart is set by Apply: only one store of the plan is given.
 	onePart bool
 
-	// damageMet is the error with which an earlier attempt has met damaged files. repeat sets it,
-	// so that the next attempt reads all files.
-	damageMet error
+	// hasMetDamage is set by repeat when it turns Quick off.
+	hasMetDamage bool
 	// expectsNoRewind is set if an attempt that has read strictly has found no need for a rewind.
 	expectsNoRewind bool
 	// reports is set for `plan`, which reaches no store. It has all reports and answers.
@@ -98,7 +97,7 @@ type ClusterResult struct {
 	// Losses is the loss statement of the plan, with the rows that the loss check has found since.
 	Losses *plan.Losses `json:"losses,omitempty"`
 	Dirs   []string     `json:"-"` // of all stores
-	// Unread: damage in the SSTs was not looked for.
+	// Unread repeats Plan.LeavesOldDataUnread.
 	Unread bool `json:"tables_not_read,omitempty"`
 	// DoneBefore: an earlier run of the same command has done everything.
 	DoneBefore    bool    `json:"done_before,omitempty"`

@@ -4,14 +4,11 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
 
 	"github.com/klauspost/compress/s2"
 
-	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
@@ -25,9 +22,6 @@ func (d *driver) gatherReports(ctx context.Context) (*report.Input, error) {
 		return nil, err
 	}
 	if err := d.checkNoDamageMet(ctx, reports); err != nil {
-		return nil, err
-	}
-	if err := d.checkOneCluster(reports); err != nil {
 		return nil, err
 	}
 	if d.mode.isMend {
@@ -85,20 +79,6 @@ func (d *driver) collect(ctx context.Context, reports *report.Input, o collect.O
 
 // reportBlock is the block size of the compressed reports in driver.collect.
 const reportBlock = 64 << 10
-
-// checkOneCluster returns a usage error if reset was given the PD of another cluster. For other
-// commands it returns nil, and the planner reports the same mistake as a problem.
-func (d *driver) checkOneCluster(reports *report.Input) error {
-	for _, p := range d.options.PD {
-		if d.mode.isReset && len(reports.Stores) > 0 && p.ClusterID != reports.Stores[0].ClusterID {
-			return &errs.Error{Class: errs.ErrUsage, Op: d.options.Command, Path: d.stores[0].Dir(),
-				Reason: fmt.Sprintf("the store belongs to cluster %d, the PD directory to "+
-					"cluster %d", reports.Stores[0].ClusterID, p.ClusterID),
-				Advice: hint.Words("specify the PD directory of the store's own cluster")}
-		}
-	}
-	return nil
-}
 
 // addHostsToPaths turns DIR into HOST:DIR for the operator. A remote store reports its local paths.
 func (d *driver) addHostsToPaths(reports *report.Input) {

@@ -1,10 +1,8 @@
 package repair
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -20,13 +18,14 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/keptrows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// This file has the driver's share of package deletedrows. The file is written after the operator's
-// yes and before the first fence, so a run that continues a fenced repair finds it complete.
+// This file has the driver's share of package deletedrows. The plan names the file. It is written
+// from the undo files when the stores are done, by this run or by one that repeats it.
 
 // countDataLoss sets the loss of a new rewind and the deleted commits in its plan, and chooses the
 // file for the deleted rows.
@@ -51,7 +50,7 @@ func (d *driver) countDataLoss(ctx context.Context) (err error) {
 	if p.DeletedCommits.Rows == 0 {
 		return nil
 	}
-	return d.chooseRowsFile(ctx, count, options)
+	return d.chooseRowsFile(count)
 }
 
 func (d *driver) countOptions() deletedrows.CountOptions {
@@ -96,11 +95,6 @@ func (d *driver) countAndVote(ctx context.Context, records deletedrows.Count,
 	}
 	// The first count may have taken a start_ts from a wrong replica.
 	return deletedrows.CountRewind(ctx, d.memberStores(), records, *o)
-}
-
-// reliesOnUndoFiles is false if the operator has named a file for the rows, or has given them up.
-func (d *driver) reliesOnUndoFiles() bool {
-	return !d.options.DeletedRows.IsDemanded() && !d.declinesRows()
 }
 
 // hasScatteredRows tells whether the changed rows of a store lie in so many bytes that their
@@ -154,67 +148,62 @@ func (d *driver) listSpaceNeeded() map[string]int64 {
 }
 
 // chooseRowsFile decides whether the deleted rows are saved at once, and where.
-func (d *driver) chooseRowsFile(ctx context.Context, count *deletedrows.Count,
-	o deletedrows.CountOptions) error {
+func (d *driver) chooseRowsFile(count *deletedrows.Count) error {
+	wish := d.options.DeletedRows
 	count.IsScattered = d.hasScatteredRows()
-	if unsaved := d.options.DeletedRows.FindObstacle(count, d.isEncrypted()); unsaved != nil {
-		d.result.DeletedRows = unsaved
+	if d.result.DeletedRows = wish.FindObstacle(count, d.isEncrypted()); d.result.DeletedRows != nil {
 		return nil
 	}
 	if count.Damage != nil {
-		return d.noteFileStatus("", count.Damage)
+		return d.noteNoFile(count.Damage)
 	}
-	job := &deletedrows.Job{Stores: d.memberStores(), CountOptions: o, Count: count,
-		Note: d.plan.RowsNote, Threads: d.options.Threads, Memory: d.options.Memory}
-	d.rowsFile = job.NewFile(ctx, d.options.DeletedRows)
-	d.rowsFile.Reserved = d.listSpaceNeeded()
-	if d.options.Silent != nil { // to compare with an existing file, it would read all rows
-		d.rowsFile.Write = func(io.Writer) error { return nil }
+	estimate := deletedrows.EstimateFile(count, count.Lines())
+	file := deletedrows.File{Options: wish, T: d.plan.ToTS, Size: estimate.LeastBytes,
+		Reserved: d.listSpaceNeeded()}
+	path, err := file.Choose(!d.options.DryRun)
+	if err != nil {
+		return d.noteNoFile(err)
 	}
-	path, isWritten, chooseErr := d.rowsFile.Choose(!d.options.DryRun && d.options.Silent == nil)
-	err := d.noteFileStatus(path, chooseErr)
-	if chooseErr == nil && !isWritten {
-		d.result.DeletedRows.Estimate = deletedrows.EstimateFile(count, count.Lines())
-	}
-	return err
+	d.plan.DeletedRows = path
+	d.result.DeletedRows = &deletedrows.FileStatus{File: path, Estimate: estimate}
+	return nil
 }
 
-// noteFileStatus puts the path of the file into the plan and the result, or the error that has
-// prevented it. It returns that error only if the repair must not go on.
-func (d *driver) noteFileStatus(path string, err error) error {
-	if err == nil {
-		d.plan.DeletedRows, d.result.DeletedRows = path, &deletedrows.FileStatus{File: path}
-		return nil
-	}
-	d.plan.DeletedRows, d.result.DeletedRows, d.rowsFile = "", deletedrows.Failure(err), nil
+// noteNoFile puts the error that has prevented the file into the result. It returns that error only
+// if the command must fail.
+func (d *driver) noteNoFile(err error) error {
+	d.result.DeletedRows = deletedrows.Failure(err)
 	if d.options.DeletedRows.IsDemanded() || deletedrows.EndsRepair(err) {
 		return err
 	}
 	return nil
 }
 
-// saveDeletedRows writes the file that chooseRowsFile has chosen, if any. If that meets a damaged
-// file, it fails, and leaves no file in the way of the next repair.
+// saveDeletedRows writes the file that the plan names, if it is missing. The repair is done.
 func (d *driver) saveDeletedRows(ctx context.Context) error {
-	if d.rowsFile == nil {
+	status, o := d.result.DeletedRows, d.options
+	if status == nil || status.Saved || status.File == "" || o.DryRun {
 		return nil
 	}
-	write := d.rowsFile.Write
-	var damage error
-	d.rowsFile.Write = func(w io.Writer) error {
-		err := write(w)
-		damage = d.checkReads(ctx)
-		return cmp.Or(damage, err)
+	var stores []rpc.Client
+	for _, s := range d.stores {
+		stores = append(stores, s.Client)
 	}
-	d.options.Step("saving the deleted rows")
-	if err := d.noteFileStatus(d.rowsFile.Save()); damage != nil || err != nil {
-		return cmp.Or(damage, err)
+	d.close()
+	o.Step("saving the deleted rows")
+	o.DeletedRows.File = status.File
+	_, err := saverows.Save(rpc.WithSay(ctx, o.Say), stores, saverows.Options{File: o.DeletedRows,
+		RepairID: d.plan.PlanID, Threads: o.Threads, Memory: o.Memory})
+	if status.Saved = err == nil; err == nil || d.noteNoFile(err) == nil {
+		return nil
 	}
-	if path := d.plan.DeletedRows; path != "" {
-		d.result.DeletedRows.Saved, d.plan.RowsNote.File = true, d.rowsFile.Describe(path)
+	class := errs.ErrIO
+	if errs.IsInterrupted(err) {
+		class = errs.ErrInterrupted
 	}
-	d.sealPlan()
-	return nil
+	return &errs.Error{Class: class, Op: o.Command, Err: err,
+		Reason: "the rewind is done, but only the undo files have the deleted rows",
+		Advice: hint.Say("`deleted-rows %D`", d.dirs())}
 }
 
 // keepDeletedRows lets the fenced stores complete their undo files, before any of them changes.
@@ -237,7 +226,7 @@ func (d *driver) keepDeletedRows(ctx context.Context) error {
 				return agent.KeepRows.Do(ctx, m, r)
 			})
 	})
-	isNeeded := p.OwesRows() && !d.declinesRows()
+	isNeeded := (p.OwesRows() || p.DeletedRows != "") && !d.declinesRows()
 	isFull := errors.Is(err, syscall.ENOSPC)
 	switch {
 	case err == nil || deletedrows.EndsRepair(err):

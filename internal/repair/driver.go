@@ -10,7 +10,7 @@
 //	examined.go     for check: stop here, and plan another choice on the open stores
 //	run.go          show, ask, fence, write, examine again, release
 //
-// recover, reset, apply, mend and plan differ only in their mode, and in their stores: for plan,
+// recover, apply, mend and plan differ only in their mode, and in their stores: for plan,
 // offline.go has stores that answer from files. Package agent answers beside the data, and package
 // undo takes a repair back.
 //
@@ -30,7 +30,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
-	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 )
 
@@ -84,8 +84,6 @@ type attempt struct {
 	lossCheckFinished bool
 	// skipsLossCheck is set by prepare if a silent dry run has no time for the loss check.
 	skipsLossCheck bool
-	// rowsFile is the file for the rows that the rewind deletes; nil: they are not saved.
-	rowsFile *deletedrows.File
 }
 
 // clusterStore is a store with its latest answers. driver.close clears the answers.
@@ -133,9 +131,8 @@ func Cluster(ctx context.Context, stores []rpc.Client, o ClusterOptions) (*Clust
 func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
 	o := d.options
 	run := Options{Preview: d.show, Verified: d.examineAndResetPD, OnlyFence: o.OnlyFence,
-		beforeFence:  d.saveDeletedRows,
 		beforeCommit: d.keepDeletedRows,
-		keepsRows:    d.reliesOnUndoFiles,
+		keepsRows:    func() bool { return !d.declinesRows() },
 		atOnce:       d.storesAtOnce(),
 		isSilent:     o.Silent != nil, Command: o.Command, DryRun: o.DryRun, Say: d.options.Step}
 	if o.Confirm != nil {
@@ -146,8 +143,11 @@ func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
 		err = ErrTooLong
 	}
 	d.show()
-	d.finish(state)
 	err = d.explainStop(ctx, d.adviseOnDamage(err))
+	if err == nil && (state == commit.StateDone || d.result.DoneBefore) {
+		err = d.saveDeletedRows(ctx)
+	}
+	d.finish(state)
 	if d.result.Plan == nil {
 		return nil, err
 	}
@@ -180,8 +180,8 @@ func (d *driver) repeat(ctx context.Context, steps func() error) error {
 		}
 		metDamage := errors.Is(err, agent.ErrDamageMet) || errs.Unreadable(err)
 		if metDamage && d.mode.retriesOnDamage {
-			d.options.Say("a store is damaged: reading all files")
-			d.options.damageMet, d.options.Quick = err, false
+			d.options.Say("a store may be damaged: reading all files")
+			d.options.hasMetDamage, d.options.Quick = true, false
 			d.options.Plan = asked // forget the results of the earlier attempts
 		} else if !errors.Is(err, errAgain) {
 			return err

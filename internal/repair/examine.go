@@ -30,9 +30,8 @@ func (d *driver) examineBeforePlan(ctx context.Context) error {
 	}
 	err = d.updatePlannerInput(ctx, o)
 	if d.neverSearches() && errs.Unreadable(err) {
-		// A rewind by `reset` or with --quick has not searched for damage, so data may be
-		// unreadable. Ignore that here. The rewind meets the same damage in a later step, which
-		// then refuses or starts a second attempt.
+		// A rewind with --quick has not searched for damage, so data may be unreadable. The rewind
+		// meets the same damage in a later step, which then starts a second attempt.
 		return nil
 	}
 	return err

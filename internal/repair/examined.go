@@ -74,14 +74,14 @@ func (e *Examined) Plan(ctx context.Context, o ClusterOptions) (*ClusterResult, 
 		return nil, e.err
 	}
 	d := e.d
-	o.Say, o.Step, o.damageMet = d.options.Say, d.options.Step, d.options.damageMet
-	o.Quick = o.Quick && o.damageMet == nil
+	o.Say, o.Step, o.hasMetDamage = d.options.Say, d.options.Step, d.options.hasMetDamage
+	o.Quick = o.Quick && !o.hasMetDamage
 	d.options, d.overview = o, nil
 	return d.run(ctx)
 }
 
 // HasMetDamage tells whether a dry run with Quick has met damage, and has begun to read all data.
-func (e *Examined) HasMetDamage() bool { return e.d.options.damageMet != nil }
+func (e *Examined) HasMetDamage() bool { return e.d.options.hasMetDamage }
 
 // Forecast says how long the command of the last Plan would read.
 func (e *Examined) Forecast() Forecast { return e.d.lastForecast }
@@ -121,7 +121,7 @@ func (d *driver) restart(ctx context.Context) error {
 			if s.load, err = agent.Restart.Of(ctx, s, d.job(s)); err != nil {
 				return err
 			}
-			return d.checkDamageAtOpen(s, &s.Opened)
+			return d.checkDamageAtOpen(&s.Opened)
 		})
 }
 

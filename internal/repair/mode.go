@@ -5,8 +5,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 )
 
-// mode has the differences between the commands that share the driver: `recover`, `reset`, `apply`,
-// `mend` and `plan`. It holds for one attempt: a pass from opening the stores to the preview.
+// mode has the differences between the commands that share the driver: `recover`, `apply`, `mend`
+// and `plan`. It holds for one attempt: a pass from opening the stores to the preview.
 type mode struct {
 	// reading says whether the stores look for damage in all files (ReadAll), only if opening shows
 	// some (ReadQuick), or fail when they meet any (ReadStrict).
@@ -17,12 +17,10 @@ type mode struct {
 	// planIsFixed means that the driver makes no plan. It uses the one that was given to `apply`,
 	// or that of an interrupted run.
 	planIsFixed bool
-	// comparesAllRows is false for `reset`, `apply` and --quick. Their examination compares the
-	// region records, and at most the rows that a rewind depends on.
+	// comparesAllRows is false for `apply` and --quick. Their examination compares the region
+	// records, and at most the rows that a rewind depends on.
 	comparesAllRows bool
 
-	// isReset is set for `reset`. If its rewind meets damage, it refuses instead of healing.
-	isReset bool
 	// fromFiles is set for `plan`. The operator must carry each question to the stores as a file.
 	// So there is no examination, and the reports are not made again for a consistent T.
 	fromFiles bool
@@ -38,8 +36,7 @@ type mode struct {
 func modeOf(o *ClusterOptions, fixedPlan *plan.Plan) mode {
 	m := mode{
 		planIsFixed:     fixedPlan != nil,
-		comparesAllRows: o.isThorough() && o.Given == nil,
-		isReset:         o.Command == agent.CommandReset,
+		comparesAllRows: !o.Quick && o.Given == nil,
 		fromFiles:       o.reports != nil,
 		onePart:         o.onePart,
 		isMend:          o.Plan.Mend != nil,
@@ -68,14 +65,14 @@ func readingForFixedPlan(o *ClusterOptions, p *plan.Plan) agent.Reading {
 	if p.ToTS != 0 && !p.Heals() {
 		return agent.ReadStrict // the planned rewind has not allowed for damage
 	}
-	if o.wantsDamageSearch() {
+	if !o.Quick {
 		return agent.ReadAll
 	}
 	return agent.ReadQuick
 }
 
 func readingForNewPlan(o *ClusterOptions) (reading agent.Reading, retriesOnDamage bool) {
-	if o.wantsDamageSearch() {
+	if !o.Quick {
 		return agent.ReadAll, false
 	}
 	if o.Plan.ToTS == 0 && (!o.Plan.Consistent || o.expectsNoRewind) {
@@ -83,19 +80,5 @@ func readingForNewPlan(o *ClusterOptions) (reading agent.Reading, retriesOnDamag
 	}
 	// A rewind must not pass over damage, so it reads strictly. It does so before T is known,
 	// too, which saves opening the stores again.
-	if o.Command == agent.CommandReset {
-		// `reset` refuses a damaged store. Only its dry run retries, to show the readable rows.
-		return agent.ReadStrict, o.DryRun
-	}
 	return agent.ReadStrict, true
 }
-
-// isThorough is false for `reset` and --quick, which avoid reading all data.
-func (o *ClusterOptions) isThorough() bool { return o.Command != agent.CommandReset && !o.Quick }
-
-// wantsDamageSearch tells whether the slow search of all files is due. A command that is not
-// thorough searches only after an attempt has met damage.
-func (o *ClusterOptions) wantsDamageSearch() bool { return o.isThorough() || o.damageMet != nil }
-
-// healsOnRetry tells whether a sign of damage should start a second attempt that heals it.
-func (m mode) healsOnRetry() bool { return m.retriesOnDamage && !m.isReset }

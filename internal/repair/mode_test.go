@@ -23,9 +23,6 @@ func TestMode(t *testing.T) {
 		{ClusterOptions{Command: "recover", Quick: true}, nil, agent.ReadQuick, false, true},
 		{ClusterOptions{Command: "recover", Quick: true, Plan: at}, nil, agent.ReadStrict, false,
 			true},
-		{ClusterOptions{Command: "reset", Plan: at}, nil, agent.ReadStrict, false, false},
-		{ClusterOptions{Command: "reset", Plan: at, DryRun: true}, nil, agent.ReadStrict, false,
-			true},
 		{ClusterOptions{Command: "recover", Plan: at}, rewind, agent.ReadStrict, true, false},
 		{ClusterOptions{Command: "recover", Plan: at}, healing, agent.ReadAll, true, false},
 		{ClusterOptions{Command: "apply", Given: rewind}, rewind, agent.ReadStrict, false, false},
@@ -36,7 +33,7 @@ func TestMode(t *testing.T) {
 			t.Errorf("%+v, continues %v: %+v", c.o, c.continued != nil, m)
 		}
 		// There is no third attempt.
-		c.o.damageMet = agent.ErrDamageMet
+		c.o.Quick = false
 		if modeOf(&c.o, c.continued).retriesOnDamage {
 			t.Errorf("%+v reads again after damage", c.o)
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -24,7 +23,6 @@ import (
 // on it meanwhile.
 func (d *driver) open(ctx context.Context) (err error) {
 	if d.isOpen { // for an earlier choice of check
-		d.result.Unread = slices.ContainsFunc(d.stores, d.skippedSearch)
 		if err := d.restart(ctx); err != nil {
 			return err
 		}
@@ -64,7 +62,7 @@ func (d *driver) openStore(ctx context.Context, _ int, s *clusterStore) error {
 	if err != nil {
 		return err
 	}
-	if err := d.checkDamageAtOpen(s, opened); err != nil {
+	if err := d.checkDamageAtOpen(opened); err != nil {
 		return err
 	}
 	s.Opened, s.load = *opened, opened.Load
@@ -81,7 +79,6 @@ func (d *driver) setUpForNewPlan(ctx context.Context) error {
 		return err
 	}
 	if d.mode.reading == agent.ReadStrict {
-		d.result.Unread = true
 		return nil // this attempt fails at damage instead of healing it
 	}
 	return d.salvage(ctx)
@@ -100,7 +97,7 @@ func (d *driver) setUpForFixedPlan(ctx context.Context) error {
 
 // salvage lets each store look for damage, and take the unreadable parts out of its view.
 func (d *driver) salvage(ctx context.Context) error {
-	err := rpc.Each(ctx, d.stores, d.storesAtOnce(),
+	return rpc.Each(ctx, d.stores, d.storesAtOnce(),
 		func(ctx context.Context, _ int, s *clusterStore) error {
 			salvaged, err := agent.Salvage.Of(ctx, s, rpc.Empty{})
 			if err == nil {
@@ -108,8 +105,6 @@ func (d *driver) salvage(ctx context.Context) error {
 			}
 			return err
 		})
-	d.result.Unread = slices.ContainsFunc(d.stores, d.skippedSearch)
-	return err
 }
 
 // printWarnings prints each distinct warning once, and the notes of all stores.

@@ -15,7 +15,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/clusterinfo"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
-	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -54,9 +53,9 @@ type Outlook struct {
 }
 
 // MakesStopNeedless tells whether a rewind is all that the repair would do, and deletes nothing.
-// recover also searches for damage, which is worth a stop only if the cluster does not serve.
-func (r Running) MakesStopNeedless(command string, o Outlook) bool {
-	return o.DeletesNothing && (command == agent.CommandReset || r.MayServe && !r.LosesStores)
+// A full repair also searches for damage, which is worth a stop only if the cluster does not serve.
+func (r Running) MakesStopNeedless(isQuick bool, o Outlook) bool {
+	return o.DeletesNothing && !r.LosesStores && (isQuick || r.MayServe)
 }
 
 // Precheck finds out what a repair will do, as far as that shows while its servers run.

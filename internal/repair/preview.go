@@ -44,10 +44,6 @@ func (d *driver) preview(ctx context.Context, runOptions *Options) error {
 		d.cancelEmptyRewinds()
 	}
 	runOptions.Problems = d.result.Loss.Problems
-	// `reset` does not heal. If it has met damage, it shows the preview and then refuses.
-	if d.refusesDamage() {
-		runOptions.Refused = d.damageRefusal()
-	}
 	return nil
 }
 
@@ -92,7 +88,7 @@ func (d *driver) checkRetryForUnreadable() error {
 		d.options.Plan.Unreadable = slices.Concat(d.options.Plan.Unreadable, unreadable)
 		return errAgain
 	}
-	if d.mode.healsOnRetry() && slices.ContainsFunc(d.members,
+	if d.mode.retriesOnDamage && slices.ContainsFunc(d.members,
 		func(m *Participant) bool { return len(m.unreadableRows(d.plan)) > 0 }) {
 		return agent.ErrDamageMet // the raft logs may have the values
 	}

@@ -20,7 +20,7 @@ import (
 
 // givesUpAtDoubt tells whether a sign of damage turns this attempt into a full repair.
 func (d *driver) givesUpAtDoubt() bool {
-	return d.options.Quick && d.mode.healsOnRetry() && !d.mode.fromFiles &&
+	return d.options.Quick && d.mode.retriesOnDamage && !d.mode.fromFiles &&
 		d.options.Silent == nil
 }
 

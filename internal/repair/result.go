@@ -34,6 +34,7 @@ func (d *driver) finish(state string) {
 	if r.Plan == nil {
 		return
 	}
+	r.Unread = r.Plan.LeavesOldDataUnread()
 	r.Losses, r.LossSummary = r.Plan.Loss(), summarize.Plan(r.Plan)
 	for _, store := range r.Stores {
 		accepted := summarize.ListAccepted(store, d.options.Plan.Forced)

@@ -32,8 +32,6 @@ type Options struct {
 	// OnlyFence ends the run after "fence". A later run without OnlyFence finishes the repair.
 	OnlyFence bool
 
-	// beforeFence is called when nothing else keeps the run from writing; may be nil.
-	beforeFence func(context.Context) error
 	// beforeCommit is called when all stores are fenced; may be nil.
 	beforeCommit func(context.Context) error
 	// keepsRows tells whether the undo files need room for the deleted rows; may be nil.
@@ -146,11 +144,6 @@ func Run(ctx context.Context, o Options, planner Planner) (state string, err err
 	if o.DryRun {
 		err := rpc.Each(ctx, members, o.atOnce, measure)
 		return endWith(commit.StateDryRun, err)
-	}
-	if o.beforeFence != nil {
-		if err := o.beforeFence(ctx); err != nil {
-			return "", err
-		}
 	}
 	if err := rpc.Each(ctx, members, rpc.InTurn, func(ctx context.Context, _ int,
 		m *Participant) error {

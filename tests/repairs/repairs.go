@@ -10,6 +10,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/planner"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -19,6 +21,10 @@ func Local(fs fsys.FS, dirs []string, so scan.Options) (stores []rpc.Client) {
 	for _, dir := range dirs {
 		at := rpc.NewLocal(dir)
 		agent.Attach(at, agent.Host{FS: fs, Scan: so})
+		undo.Attach(at, fs, undo.Options{Overrides: so.Overrides})
+		withoutRaft := so.PastDamage()
+		withoutRaft.NoRaft, withoutRaft.Overrides.NoRaft = true, true
+		saverows.Attach(at, fs, withoutRaft)
 		stores = append(stores, at)
 	}
 	return stores

@@ -262,7 +262,7 @@ func (v *view) groupProblems(p *Page) {
 
 // successTexts says what a command without an error has done.
 var successTexts = map[string]string{"recover": "repaired and verified",
-	"reset": "all data is rewound to T",
+	"reset": "repaired and verified",
 	"plan":  "the plan is made", "collect": "the report is written", "verify": "everything holds"}
 
 // setVerdict says in one sentence how the run ended, and what to type next.
@@ -286,7 +286,7 @@ func (v *view) setVerdict(p *Page, failed error) {
 		txns = p.plan.Verdict()
 	}
 	// Do not claim more than the repair has verified. A nil txns counts as verified.
-	isQuick := p.plan != nil && p.plan.AfterRepair != nil && p.plan.AfterRepair.Quick
+	isQuick := p.plan != nil && p.plan.LeavesOldDataUnread()
 	if (isQuick || !txns.Verified()) && did == successTexts["recover"] {
 		did = "repaired"
 	}
@@ -393,7 +393,7 @@ func (p *Page) adviseOtherChoice(isPreview bool) hint.Message {
 	txns := p.plan.Verdict()
 	curesPartial := txns.PartialCount > 0 && best.Kind == choice.Consistent &&
 		recoverypoint.Cures(p.plan)
-	if !curesPartial && (!isPreview || p.Command != "recover") {
+	if !curesPartial && (!isPreview || p.Command != "recover" && p.Command != "reset") {
 		return nil
 	}
 	return hint.Say("This is not the recommended choice. %s. Instead: %s",

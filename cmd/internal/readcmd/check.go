@@ -12,6 +12,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/cmd/internal/term"
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/engine"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
@@ -68,6 +69,7 @@ type checkRun struct {
 	stores         []rpc.Client     // of StoreDirs
 	compareOptions compare.Options  // for replicas; they depend on PD
 	coverage       compare.Coverage // counts the compared regions
+	uncompared     []keyrange.Span
 	failures       failures
 	silent         bool // the run prints no errors, because only its verdict is wanted
 }
@@ -98,9 +100,7 @@ func (a *App) check(ctx context.Context, dirs []string, o datadir.CheckArgs,
 	if c.failures.firstErr != nil && len(dirs) == 1 && !a.JSON {
 		return c.failures.firstErr
 	}
-	for _, command := range v.Rereads {
-		a.closeReread(command, a.names(c.StoreDirs))
-	}
+	a.noteReadings(c, v)
 	a.EndWith(v.Next)
 	if v.Next.ExplainsGone && !a.JSON && !a.Verbose {
 		a.Nodes.Cluster.NoteGoneExplained()
@@ -298,6 +298,7 @@ func (a *App) checkReplicas(ctx context.Context, c *checkRun) error {
 		var r *compare.Examination
 		if r, err = compare.ExamineStores(ctx, stores, o); err == nil {
 			c.Replicas.Problems, c.coverage = r.Problems(), r.Coverage()
+			c.uncompared = r.ListUncompared()
 		}
 	}
 	if err != nil && !errors.Is(err, errs.ErrInterrupted) {

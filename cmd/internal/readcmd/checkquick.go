@@ -3,6 +3,7 @@ package readcmd
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/internal/inspect/check"
@@ -16,21 +17,25 @@ import (
 // This file has the checks that skip old rows without the flag --quick: that of large stores
 // without a quorum, and the silent one at the end of other commands.
 
-// largeStore is the size of SSTs and blob files from which a store counts as large. It is a size
-// and not a time, so that the same stores get the same advice on each machine.
-const largeStore = 1 << 30
+// longRead is the time from which stores count as large. It is estimated from their sizes and from
+// the threads of their hosts, so the same cluster always gets the same advice.
+const longRead = 10 * time.Second
 
 // estimateReading sets IsLarge and ReadTime for a check that is to read all data of a cluster.
 func (a *App) estimateReading(ctx context.Context, c *checkRun) {
-	if !c.IsCluster() || c.Quick || c.Checksums {
-		return
+	if c.IsCluster() && !c.Quick && !c.Checksums {
+		c.ReadTime = timeToRead(ctx, c.stores)
+		c.IsLarge = c.ReadTime >= cmp.Or(a.LongRead, longRead)
 	}
+}
+
+// timeToRead estimates how long the slowest host needs to read all data of its stores.
+func timeToRead(ctx context.Context, stores []rpc.Client) time.Duration {
 	hosts := map[string][]agent.Load{}
-	for _, load := range datadir.AskLoad.Try(ctx, c.stores, rpc.Empty{}) {
+	for _, load := range datadir.AskLoad.Try(ctx, stores, rpc.Empty{}) {
 		hosts[load.Host()] = append(hosts[load.Host()], load.Answer)
-		c.IsLarge = c.IsLarge || load.Answer.All >= cmp.Or(a.LargeStore, largeStore)
 	}
-	c.ReadTime = repair.ForecastOf(hosts).All
+	return repair.ForecastOf(hosts).All
 }
 
 // readEnough checks each store alone. Large stores first get a quick check. If that shows a lost

@@ -22,17 +22,19 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/inspect/recordtext"
 	"github.com/tikv-repair/tikv-repair/internal/ops/datadir"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
-	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
+
+// optionsOfCompare are those without flags.
+var optionsOfCompare = compare.Options{SafePoint: mvcc.MaxTS, Logs: true}
 
 // compareCmd defines the command compare, which lists the regions and keys in which the replicas on
 // two or more stores differ.
 func (a *App) compareCmd() *cobra.Command {
 	var pd []string
 	var safePoint string
-	o := compare.Options{SafePoint: mvcc.MaxTS, Logs: true}
+	o := optionsOfCompare
 	cmd := term.Command("compare", func(cmd *cobra.Command, args []string) error {
 		if len(args) < 2 {
 			return term.Usagef("missing argument: compare needs the data directories of at " +
@@ -41,7 +43,6 @@ func (a *App) compareCmd() *cobra.Command {
 		if o.Rows < 0 {
 			return term.Usagef("--rows must not be negative")
 		}
-		o.Threads, o.Now = a.Threads, a.Now()
 		// Open the replicas as they are, without their unapplied entries.
 		how := datadir.OpenMode{Applied: true}
 		return a.withCluster(cmd.Context(), args, how, func(c *cluster.Cluster) error {
@@ -109,7 +110,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 		}
 		dirs[m.StoreID], names = m.Dir(), append(names, m.Dir())
 	}
-	found, err := compare.Examine(ctx, c, o)
+	found, isDamaged, err := a.compareAndNote(ctx, c, o)
 	if err != nil {
 		return err
 	}
@@ -117,14 +118,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 	if r.OldPD != nil {
 		a.Warn("%s: %s", r.OldPD.Name(), problem.What(r.OldPD))
 	}
-	damage, err := c.Damage(ctx)
-	if err != nil {
-		return err
-	}
-	if len(found.Differences)+len(o.Regions) == 0 && !damage.Any {
-		a.closeReread(restart.RereadReplicas, names)
-	}
-	if len(r.Regions) == 0 && !damage.Any {
+	if len(r.Regions) == 0 && !isDamaged {
 		return &errs.Error{Class: errs.ErrUsage, Op: "compare",
 			Reason: "no region has a replica on two of these stores",
 			Advice: hint.Say("`region DIR` lists the stores that have a region")}
@@ -137,8 +131,7 @@ func (a *App) compare(ctx context.Context, c *cluster.Cluster, o compare.Options
 	}
 	e := &errs.Error{Class: errs.ErrProblems, Op: "compare",
 		Advice: adviseOnWrongReplicas(found, dirs, names),
-		Reason: humanize.Plural(len(found.Differences), "region has replicas that differ",
-			"regions have replicas that differ")}
+		Reason: countDiffering(found)}
 	if p := found.Rewind; p != nil {
 		e.Reason, e.Advice = e.Reason+": "+problem.What(p), problem.Advice(p)
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/ops"
 	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
 	"github.com/tikv-repair/tikv-repair/internal/ops/recommend"
-	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
 	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
@@ -91,14 +90,6 @@ func (a *App) EndWith(next recommend.NextAction) {
 	}
 	if next.LeadsToService() {
 		a.Nodes.Cluster.NoteWayToService()
-	}
-}
-
-// closeReread takes a reading of old rows that has found no error off the open steps of status.
-func (a *App) closeReread(command restart.RereadCommand, dirs []string) {
-	unread := a.State(a.Root.Context(), a.TryReach(dirs)).Unread
-	if err := a.ClosingNotes().CloseReread(unread, command, dirs); err != nil {
-		a.Warn("%v. status will still list this step", err)
 	}
 }
 

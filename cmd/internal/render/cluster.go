@@ -43,6 +43,7 @@ func (r CommandInfo) Cluster(sum *repair.Overview) *term.Doc {
 	return r.fitToScreen(func(s *screen) {
 		s.isRefused = len(problems.blocking) > 0
 		s.addTitle(p, MissingStores(all))
+		s.addReplaced()
 		s.addDamage(problems.damage)
 		d := s.Section("Changes")
 		s.addChanges(d, p)
@@ -116,11 +117,20 @@ func notIn(list, problems []problem.Record) []problem.Record {
 	})
 }
 
-func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
-	verb, what, to := "Recover", storeCount(len(p.Stores)), ", back to T = "
-	if s.CommandInfo.Command == agent.CommandReset {
-		verb, to = "Reset", " to T = "
+func (s *screen) addReplaced() {
+	switch {
+	case s.Replaces == "":
+	case s.IsStillInPlace:
+		s.Line("The real run first undoes %s, and plans from the original stores. This preview "+
+			"has only the changes on top of that repair.", s.Replaces)
+	default:
+		s.Line("%s is undone. This plan starts from the original stores, and replaces it.",
+			s.Replaces)
 	}
+}
+
+func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
+	what := storeCount(len(p.Stores))
 	var gone []string
 	if len(p.FailedStores) > 0 {
 		gone = append(gone, "lost: "+joinFirst(p.FailedStores, storesNamed))
@@ -133,9 +143,9 @@ func (s *screen) addTitle(p *plan.Plan, missing []uint64) {
 			len(p.Stores)+len(p.FailedStores)+len(missing), strings.Join(gone, "; "))
 	}
 	if p.ToTS != 0 {
-		what += fmt.Sprintf("%s%s (%s)", to, p.ToTime, p.ToTS)
+		what += fmt.Sprintf(", back to T = %s (%s)", p.ToTime, p.ToTS)
 	}
-	s.Title("%s %s", verb, what)
+	s.Title("Recover %s", what)
 	if p.ClusterID == 0 {
 		s.Line("The cluster id is unknown.")
 	}

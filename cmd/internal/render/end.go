@@ -40,10 +40,8 @@ func addDone(d *term.Doc, verified bool, seconds float64, what string) {
 func isVerified(p *plan.Plan) bool {
 	isWrong := func(r problem.Record) bool { return r.Name == new(problem.TimestampOrder).Name() }
 	return p.Verdict().Verified() && p.Counters.Holds() && len(p.Deleted)+len(p.OpenJobs) == 0 &&
-		!slices.ContainsFunc(p.Problems, isWrong) && !isQuick(p)
+		!slices.ContainsFunc(p.Problems, isWrong) && !p.LeavesOldDataUnread()
 }
-
-func isQuick(p *plan.Plan) bool { return p.AfterRepair != nil && p.AfterRepair.Quick }
 
 // givesUpRows tells whether the repair of one store may have lost rows, so that it must not be
 // called verified. That is so if its loss statement names a table. It is also so if the operator
@@ -188,15 +186,8 @@ func addCoverage(d *term.Doc, res *repair.ClusterResult) {
 			"all its rows.",
 			regionCount(c.InPart))
 	}
-	// resume is the next command, so these lines suggest no other.
-	switch {
-	case isQuick(res.Plan):
-		d.Line("Old data was not read. status lists the checks to run when TiKV serves.")
-	case c.Unread > 0:
-		d.Line("Old data was not read. check reads it, and compares the replicas of %s.",
-			regionCount(c.Unread))
-	case res.Unread:
-		d.Line("Old data was not read, and may be damaged. check reads it.")
+	if res.Unread {
+		d.Line("Old data was not read. resume reads it when TiKV serves, or lists the checks.")
 	}
 }
 

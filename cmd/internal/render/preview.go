@@ -28,6 +28,10 @@ type CommandInfo struct {
 	// History returns the command history for the same stores, with some flags. It is nil if the
 	// command does not reach all stores.
 	History func(flags []hint.Arg) hint.Message
+	// Replaces is the id of the repair that a rewind has undone; "": none. A dry run cannot do
+	// that, and sets IsStillInPlace.
+	Replaces       string
+	IsStillInPlace bool
 	// Quiet: the preview is not shown, so the last lines must stand alone.
 	Quiet bool
 	// OneOutput: an error is printed directly below the preview.

@@ -65,8 +65,8 @@ type Env struct {
 	// Patience limits the time for which check reads data before it suggests a repair. 0 means one
 	// minute.
 	Patience time.Duration
-	// LargeStore is the size from which the old rows of a store take long to read. 0 means 1 GiB.
-	LargeStore int64
+	// LongRead replaces the times from which check and resume leave old rows unread, unless it is 0.
+	LongRead time.Duration
 	// Remote has the hooks with which tests replace the network.
 	Remote transport.Options
 
@@ -103,10 +103,6 @@ type App struct {
 
 	// Next is the most recently printed advice on what to type next; see Doc.Next.
 	Next hint.Message
-	// Instead has substitutes for commands that lack some flags. For example, "reset" maps to
-	// `recover --to-ts T DIR…`. If advice needs a flag that only recover has, App.Fit suggests that
-	// line, with the flag before its last word.
-	Instead map[string]hint.Command
 	// Judge is an optional hook that may replace the final error of a run. Package readcmd uses it
 	// to blame a failing disk.
 	Judge func(error) error

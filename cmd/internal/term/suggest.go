@@ -3,7 +3,6 @@ package term
 import (
 	"errors"
 	"regexp"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -58,30 +57,11 @@ func flagError(cmd *cobra.Command, err error) error {
 }
 
 // Fit adapts a next step to the running command. Shared code can suggest a bare flag, which means
-// "run the same command with this flag". But the running command may not have that flag.
-//
-// a.Instead may name an equivalent command with more flags. For reset, that is `recover --to-ts T`.
-// If the equivalent has the flag, Fit suggests it for all stores, with the flag added. Otherwise
-// Fit removes the suggestion from t.
+// "run the same command with this flag". Fit removes the suggestion if the command lacks that flag.
 func (a *App) Fit(t hint.Message) hint.Message {
 	if a.cmd == nil {
 		return t
 	}
-	hasAll := func(cmd *cobra.Command, flags []hint.Arg) bool {
-		return !slices.ContainsFunc(hint.FlagNames(flags), func(name string) bool {
-			return cmd.Flag(name) == nil
-		})
-	}
-	if instead := a.Instead[a.cmd.Name()]; instead != nil {
-		other, _, _ := a.Root.Find([]string{instead.Name()})
-		t = t.CompleteFlags(func(flags []hint.Arg) hint.Message {
-			if hasAll(a.cmd, flags) || !hasAll(other, flags) {
-				return nil
-			}
-			return hint.Say("`%s %s DIR…`", instead, flags)
-		})
-	}
-	// Drop the suggestions that still need a flag which the running command lacks.
 	return t.For(func(name string) bool { return a.cmd.Flag(name) != nil })
 }
 

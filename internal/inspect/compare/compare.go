@@ -155,6 +155,8 @@ type Region struct {
 	// Dropped counts keys of dropped tables. Each store deletes them by itself.
 	Dropped int64 `json:"keys_of_dropped_tables,omitempty"`
 	Rows    []Row `json:"rows,omitempty"` // the first keys that differ
+	// span has the keys of the region.
+	span keyrange.Span
 	// Disputed covers all keys that differ.
 	Disputed []keyrange.Span `json:"-"`
 	// SameSums are the replicas whose checksums show that they have the same rows.

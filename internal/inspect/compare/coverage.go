@@ -1,6 +1,10 @@
 package compare
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
+)
 
 // Coverage says how many regions with several replicas an examination has compared.
 type Coverage struct {
@@ -31,6 +35,20 @@ func (r *Examination) Coverage() (c Coverage) {
 		}
 	}
 	return c
+}
+
+// ListUncompared returns the keys of the regions with a replica that could not be compared
+// completely. They are sorted and disjoint.
+func (r *Examination) ListUncompared() (spans []keyrange.Span) {
+	if r.Replicas == nil {
+		return nil
+	}
+	for _, g := range r.Replicas.Regions {
+		if g.Verdict == Unclear {
+			spans = append(spans, g.span)
+		}
+	}
+	return keyrange.Union(spans)
 }
 
 // staysWithData tells whether a lagging replica has data that TiKV will not delete or overwrite.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/tikv-repair/tikv-repair/core/keyrange"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
@@ -53,6 +54,8 @@ func (c *comparison) newRegionDiff(g *group, out *Region) *regionDiff {
 	unfoundedStore := c.unfoundedResults[g.id].Unfounded
 	*out = Region{RegionID: g.id, Index: g.index, Verdict: Equal, StoreIDs: []uint64{},
 		Unfounded: unfoundedStore}
+	region := g.replicas[0].Region
+	out.span = keyrange.Span{Start: region.StartKey, End: region.EndKey}
 	t := &regionDiff{c: c, group: g, out: out, odd: map[*replica]*Odd{}}
 	for _, p := range g.replicas {
 		t.addReplica(p)

@@ -21,7 +21,6 @@ func TestRefuseNothingToDo(t *testing.T) {
 	}{
 		"mend":    {verdict(RepairStore, damage).RefuseNothingToDo("mend", nil, nil), true},
 		"recover": {verdict(Recover, damage).RefuseNothingToDo("recover", nil, nil), true},
-		"reset":   {verdict(Recover, damage).RefuseNothingToDo("reset", nil, nil), false},
 		"given up": {verdict(Recover, damage).RefuseNothingToDo("recover", []uint64{4}, nil),
 			false},
 		"accepted": {verdict(Recover, damage).RefuseNothingToDo("mend", nil,

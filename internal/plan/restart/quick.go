@@ -33,11 +33,12 @@ const (
 func (r Reread) Step() Step {
 	run := commandOn(string(r.Command), r.Dirs)
 	step := Step{Kind: KindAfter, Reread: &r, Run: run, Commands: []string{run.String()},
-		What: "Look for damage in the old data that --quick has skipped",
+		What: "Look for damage in the old data that the repair has skipped",
 		Why:  "TiKV may run. status lists this step until it has passed"}
 	if r.Command == RereadReplicas {
 		step.What = "Compare the replicas"
-		step.Why = "--quick has not compared all rows. TiKV may run"
+		step.Why = "the repair has not compared all rows. TiKV may run. Repeat it while regions " +
+			"are unclear"
 	}
 	return step
 }

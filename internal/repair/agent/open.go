@@ -23,7 +23,6 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/salvage"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/mvcc"
-	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
@@ -124,14 +123,12 @@ type Opened struct {
 	Damaged bool
 	// RegionsLost asks the driver to offer region descriptors from PD and other stores. It is set
 	// if a damaged SST or write-ahead log may have had region records, and always for the store of
-	// a mend. RecordsUnreadable is narrower: a damaged SST may have had region records.
-	RegionsLost, RecordsUnreadable bool
+	// a mend.
+	RegionsLost bool
 	// Unrecorded are the regions that have a raft log, and whose record was in a damaged SST.
 	Unrecorded []uint64
 	// Possible are the ids that the regions allow, if the store of a mend has lost its identity.
 	Possible []uint64
-	// Unread: Salvage has not read the SSTs.
-	Unread bool
 	// Encrypted: the store has encryption at rest, or has had it.
 	Encrypted bool
 	Load      Load // how much the job has to read; only Open sets it
@@ -154,8 +151,7 @@ func (a *agent) state() *Opened {
 		APIVersion:  int32(s.Ident.APIVersion),
 		Damaged:     len(s.Damage()) > 0 || s.IdentLost || s.heal != nil,
 		RegionsLost: s.RegionsLost() || a.job.Mend != nil, Possible: s.possible,
-		Encrypted: s.MayBeEncrypted(), Unread: s.unread, Unrecorded: collect.Unrecorded(s.Store),
-		RecordsUnreadable: s.DB.CF(scan.CFRaft).GapIn(raftstate.RegionStateRange()) != nil}
+		Encrypted: s.MayBeEncrypted(), Unrecorded: collect.Unrecorded(s.Store)}
 }
 
 // Open locks and opens the store.

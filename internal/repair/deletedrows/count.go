@@ -56,6 +56,8 @@ type Count struct {
 	Differing []cluster.Span `json:"-"`
 	// Schema defines the tables of the versions, as far as it is known.
 	Schema Schema `json:"-"`
+	// LacksSchema: damage has left some of these tables without a definition.
+	LacksSchema bool `json:"-"`
 	// SchemaChanges are those that the rewind reverts.
 	SchemaChanges []report.SchemaChange `json:"-"`
 	// Damage is the error that has kept the versions from being listed.
@@ -140,7 +142,7 @@ func CountRewind(ctx context.Context, stores []rpc.Client, records Count, o Coun
 				return err
 			}
 		}
-		c.Schema, err = readSchema(ctx, list, o, c.tables)
+		c.Schema, c.LacksSchema, err = readSchema(ctx, list, o, c.tables)
 		return err
 	})
 	if IsHidden(err) {

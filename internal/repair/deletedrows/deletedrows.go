@@ -24,7 +24,7 @@ type Options struct {
 	Flag string
 }
 
-// IsDemanded tells whether the operator has named a file. No rewind may then run without it.
+// IsDemanded tells whether the operator has named a file. The command fails without it.
 func (o Options) IsDemanded() bool { return o.File != "" && o.File != None }
 
 // FileStatus says where the deleted rows are, or why they are not saved.
@@ -51,7 +51,7 @@ const (
 	Failed    Reason = "failed"
 	// Continued: an earlier run has begun the rewind without a file.
 	Continued Reason = "continued"
-	// Missing: the file of an earlier run was moved or deleted, or is on another machine.
+	// Missing: the file of an earlier run is on another machine.
 	Missing Reason = "missing"
 	// Damaged: the versions cannot be listed.
 	Damaged Reason = "damaged"
@@ -85,7 +85,7 @@ func (o Options) FindObstacle(c *Count, isEncrypted bool) *FileStatus {
 }
 
 // Recall returns the status for a rewind that an earlier run has begun. saved is the file of that
-// run, or "". It fails if the operator names another file: the stores may lack the rows by now.
+// run, or "". It fails if the operator names another file: the plan cannot change any more.
 func (o Options) Recall(saved string) (*FileStatus, error) {
 	if o.IsDemanded() && o.File != saved {
 		return nil, &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: o.File,
@@ -96,9 +96,12 @@ func (o Options) Recall(saved string) (*FileStatus, error) {
 		return &FileStatus{NotSaved: Continued}, nil
 	}
 	if o.FS != nil {
-		if _, err := o.FS.Stat(saved); err != nil {
+		if o.checkDir(o.FS.PathDir(saved)) != nil {
 			return &FileStatus{NotSaved: Missing,
-				Error: "the first run wrote " + saved + ", which is not on this machine"}, nil
+				Error: "the first run has chosen " + saved + ", which is not on this machine"}, nil
+		}
+		if _, err := o.FS.Stat(saved); err != nil {
+			return &FileStatus{File: saved}, nil
 		}
 	}
 	return &FileStatus{File: saved, Saved: true}, nil

@@ -3,14 +3,10 @@
 //
 // # How a row reaches the file
 //
-// A line has a version after T, and the previous version of its row. A small rewind reads both from
-// the stores, before it changes any. Later, the undo files take the place of the stores, and the
-// same code writes the same bytes:
+// A line has a version after T, and the previous version of its row. Both come from the undo files,
+// whether the repair, resume or the command deleted-rows writes the file:
 //
-//	stores, before the rewind ──► at once ───────────┐
-//	  │ keptrows.Write                               ├─► newer.List ─► Job ─► Content ─► File
-//	  ▼                                              │
-//	undo files ──► later: saverows, keptrows.Open ───┘
+//	stores ─ keptrows.Write ─► undo files ─ keptrows.Open ─► newer.List ─► Job ─► Content ─► File
 //
 // 1. Decide. The driver counts the versions. If a file is due, package compare votes on those in
 // which replicas differ. The plan.RowsNote keeps that vote, and all else that only this run knows.
@@ -34,7 +30,7 @@
 //
 //	count.go        how many there are
 //	deletedrows.go  whether there is a file, and what the screens say of it
-//	job.go          saving, during a rewind or after it
+//	job.go          saving them
 //	estimate.go     how large it will be, and how long it will take
 //	file.go         where the file may be, and how it is written
 //	space.go        how much of the disk it may take

@@ -86,8 +86,8 @@ func (o Options) flag() string { return cmp.Or(o.Flag, "--deleted-rows") }
 
 // File is the deleted-rows file of one rewind, before it is written.
 //
-// No file is ever replaced. But the same rewind of the same stores gives the same bytes. So a run
-// that repeats a killed or an undone one takes over its file.
+// No file is ever replaced. But the same undo files give the same bytes. So a run that repeats a
+// killed one takes over its file.
 type File struct {
 	Options
 	T mvcc.TS
@@ -102,16 +102,15 @@ type File struct {
 	written plan.RowsFile // has no Sum until the content has been written once, and no Path
 }
 
-// Choose returns the path that Save tries first, and whether an earlier run has written that file.
-// With mayWrite, it tests the directory with an empty temporary file.
-func (f *File) Choose(mayWrite bool) (path string, isWritten bool, err error) {
-	path, err = f.tryPaths(func(path string, hasContent bool) error {
-		if isWritten = hasContent; isWritten || !mayWrite {
+// Choose returns a free path, and needs no Write. With mayWrite, it tests the directory with an
+// empty temporary file.
+func (f *File) Choose(mayWrite bool) (path string, err error) {
+	return f.tryPaths(func(path string, _ bool) error {
+		if !mayWrite {
 			return nil
 		}
 		return fsys.CheckWritable(f.FS, progress.Unrefused(f.FS), path)
 	})
-	return path, isWritten, err
 }
 
 // Save writes the file durably, reads it back, and returns its path.
@@ -197,13 +196,13 @@ func (f *File) findPath(dir string) (path string, isWritten bool, err error) {
 		} else if err != nil {
 			return "", false, errs.IO("stat", path, err)
 		}
-		if st.Mode().IsRegular() {
+		if st.Mode().IsRegular() && f.Write != nil {
 			if same, err := f.isIn(path); same || err != nil {
 				return path, same, err
 			}
 		}
 		if f.IsDemanded() {
-			return "", false, f.refusePlace(path, "it exists, and has other content")
+			return "", false, f.refusePlace(path, "this file exists")
 		}
 		path = f.FS.PathJoin(dir, fmt.Sprintf("deleted-rows-%s-%d.jsonl", f.T, number))
 	}

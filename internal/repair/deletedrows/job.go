@@ -14,8 +14,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
-// Job saves the versions after T of some stores: before the rewind, or afterwards from its undo
-// files.
+// Job saves the versions after T from the undo files of some stores.
 type Job struct {
 	Stores []rpc.Client
 	// Count is the result of CountRewind with these options. It must have listed the versions.
@@ -23,8 +22,7 @@ type Job struct {
 	Count *Count
 	Note  *plan.RowsNote
 	// Doubts are added to those of Note.
-	Doubts []Doubt
-	// Previous is needed with FromUndo, and else nil.
+	Doubts   []Doubt
 	Previous *newer.Previous
 	Threads  int
 	Memory   int64
@@ -42,9 +40,9 @@ func (j *Job) NewFile(ctx context.Context, o Options) *File {
 func (j *Job) ListDoubts() []Doubt {
 	return slices.DeleteFunc(slices.Clone(allDoubts), func(d Doubt) bool {
 		isFound := d == Unlisted && !j.Count.Exact ||
-			d == MaybeCollected && j.Previous != nil && j.Previous.Unproven > 0 ||
+			d == MaybeCollected && j.Previous.Unproven > 0 ||
 			d == ReplicasDiffer && j.Marked.Disputed > 0 ||
-			d == Unreadable && j.Marked.Unreadable > 0
+			d == Unreadable && (j.Marked.Unreadable > 0 || j.Count.LacksSchema)
 		return !isFound && !slices.Contains(j.Doubts, d) && !slices.Contains(j.Note.Doubts, d)
 	})
 }
@@ -68,9 +66,6 @@ func (j *Job) write(ctx context.Context, o Options, w io.Writer) error {
 				each := func(add func(*cluster.Row) error) error {
 					return list.Each(ctx, query,
 						func(v *newer.Version) error { return add(&v.Row) })
-				}
-				if j.Previous == nil {
-					return each(add)
 				}
 				return j.Previous.Fill(ctx, each, add)
 			})

@@ -62,9 +62,10 @@ func (s Schema) Names() map[int64]report.TableName {
 }
 
 // readSchema reads the definitions of the wanted tables since T. It skips those that are damaged.
+// isIncomplete says that this has left a table without any.
 func readSchema(ctx context.Context, list newer.List, o CountOptions,
-	wanted map[tableID]bool) (Schema, error) {
-	schema, isRead := Schema{}, map[string]bool{}
+	wanted map[tableID]bool) (_ Schema, isIncomplete bool, _ error) {
+	schema, isRead, isDamaged := Schema{}, map[string]bool{}, false
 	for table := range wanted {
 		if isRead[table.keyspace] {
 			continue
@@ -75,15 +76,17 @@ func readSchema(ctx context.Context, list newer.List, o CountOptions,
 		for i := 0; table.keyspace == "" && i < len(o.SchemaAtT); i++ {
 			r.add(&o.SchemaAtT[i])
 		}
-		if err := errs.IgnoreUnreadable(r.read(ctx, list)); err != nil {
-			return nil, err
+		err := r.read(ctx, list)
+		if errs.IgnoreUnreadable(err) != nil {
+			return nil, false, err
 		}
+		isDamaged = isDamaged || err != nil || r.hasSkipped
 	}
 	for _, all := range schema {
 		slices.SortStableFunc(all,
 			func(a, b *Definition) int { return cmp.Compare(b.CommitTS, a.CommitTS) })
 	}
-	return schema, nil
+	return schema, isDamaged && len(schema) < len(wanted), nil
 }
 
 // schemaReader adds the definitions of one keyspace to a schema.
@@ -94,6 +97,8 @@ type schemaReader struct {
 	wanted   map[tableID]bool
 	catalog  catalog.Catalog
 	commit   mvcc.TS // of the version that catalog is getting
+	// hasSkipped: the value of a version could not be read.
+	hasSkipped bool
 }
 
 func (r *schemaReader) read(ctx context.Context, list newer.List) error {
@@ -101,7 +106,7 @@ func (r *schemaReader) read(ctx context.Context, list newer.List) error {
 }
 
 func (r *schemaReader) add(v *cluster.Row) {
-	r.commit = v.CommitTS
+	r.commit, r.hasSkipped = v.CommitTS, r.hasSkipped || v.Err != nil
 	_ = r.catalog.Add(catalog.ParseKey(tidb.Bare(v.Key)), v.Value) // it may be a deletion
 }
 

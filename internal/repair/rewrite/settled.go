@@ -122,6 +122,9 @@ func (w *Rewriter) findSettled() error {
 	const sample = 64 // lookups
 	changed := int64(estimateChanged(ssts, w.options.T)) + int64(db.CF(scan.CFWrite).Log().Len())
 	w.guessesPerLookup = max(1, changed/int64(limits.Of(sample)))
+	if changed <= MaxSmallRecords && w.store.DataBytes() <= MaxSmallFileBytes {
+		w.guessesPerLookup = 1 // a small rewind needs these lookups anyway, and the store keeps them
+	}
 	var all, served []sstFacts
 	share := w.servedShare()
 	for i, f := range db.CF(scan.CFWrite).Files() {

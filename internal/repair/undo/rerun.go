@@ -1,6 +1,7 @@
 package undo
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -16,40 +17,46 @@ import (
 // recoverOrResetCommand returns recover or reset, with the flags that repeat the operator's
 // decisions. With other decisions, the command would not count as the same repair.
 func (r *clusterRepair) recoverOrResetCommand(pds, stores []string) hint.Message {
-	// r.Plan is not a plan.Plan, but an extract of it (Decisions).
-	decisions, words := r.Plan, hint.Args("recover")
-	add := func(format string, args ...any) { words = append(words, hint.Args(format, args...)...) }
+	words := hint.Args("recover")
 	if strings.HasPrefix(r.RepairID, "reset-") {
 		words = hint.Args("reset")
+	} else if r.Plan.Quick { // without it, the command can meet damage that the plan does not know
+		words = hint.Args("recover --quick")
 	}
-	if r.hasJournal(func(j dirJournal) bool { return j.RaftLost }) {
-		add("--raft-lost")
-	}
-	if decisions.Quick { // without it, the command can meet damage that the plan does not know
-		add("--quick")
-	}
-	if len(decisions.Failed) > 0 {
-		add("--failed-stores %s", strings.ReplaceAll(humanize.IDs(decisions.Failed), " ", ""))
-	}
-	if decisions.Consistent {
-		add("--to-ts consistent")
+	words = append(words, hint.FlagArgs(r.listDecisions()...)...)
+	if r.Plan.Consistent {
+		words = append(words, hint.Args("--to-ts consistent")...)
 	} else if r.ToTS != 0 {
-		add("--to-ts %s", r.ToTS)
+		words = append(words, hint.Args("--to-ts %s", r.ToTS)...)
 	}
-	for _, h := range decisions.ByHand {
-		switch h.What {
-		case "winner":
-			add("--winner %d=%d", h.Region, h.Store)
-		case "tombstone":
-			add("--tombstone %d@%d", h.Region, h.Store)
-		default:
-			add("--recreate %d", h.Region)
-		}
-	}
-	if len(decisions.Forced) > 0 {
-		add("--force=%s", strings.Join(decisions.Forced, ","))
+	if len(r.Plan.Forced) > 0 {
+		words = append(words, hint.Args("--force=%s", strings.Join(r.Plan.Forced, ","))...)
 	}
 	return hint.Say("`%s %s %D`", words, hint.PDFlags(pds), stores)
+}
+
+// listDecisions returns the flags that repeat the decisions of r.Plan about stores and regions.
+func (r *clusterRepair) listDecisions() (flags []hint.Flag) {
+	add := func(name, format string, args ...any) {
+		flags = append(flags, hint.Flag{Name: name, Value: fmt.Sprintf(format, args...)})
+	}
+	if r.hasJournal(func(j dirJournal) bool { return j.RaftLost }) {
+		add("raft-lost", "")
+	}
+	if len(r.Plan.Failed) > 0 {
+		add("failed-stores", "%s", strings.ReplaceAll(humanize.IDs(r.Plan.Failed), " ", ""))
+	}
+	for _, h := range r.Plan.ByHand {
+		switch h.What {
+		case "winner":
+			add("winner", "%d=%d", h.Region, h.Store)
+		case "tombstone":
+			add("tombstone", "%d@%d", h.Region, h.Store)
+		default:
+			add("recreate", "%d", h.Region)
+		}
+	}
+	return flags
 }
 
 // The undo files come from hosts that are not trusted, so status prints only the commands and flags

@@ -85,6 +85,9 @@ type State struct {
 	HoldsLinks bool `json:"-"`
 	// Surveyed are the stores of the repair that have answered, although they were not given.
 	Surveyed []string `json:"-"`
+
+	// undoable is for FindReplaced.
+	undoable *Replaced
 }
 
 // Mixed tells whether the stores do not fit together, so that no TiKV may start.
@@ -162,6 +165,7 @@ func StateAt(dirs []*DirStatus, place relocation.Status) State {
 	s.HoldsLinks = slices.ContainsFunc(dirs, func(d *DirStatus) bool {
 		return slices.ContainsFunc(d.Repairs, func(b *Repair) bool { return b.HeldBytes > 0 })
 	})
+	s.undoable = r.describeUndoable(s.Stores)
 	s.Pending = r.findPending(s, place)
 	s.Coverage, s.Holders, s.Surveyed = findCoverage(all), findHolders(dirs), listSurveyed(dirs)
 	return s

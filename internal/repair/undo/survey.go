@@ -137,7 +137,7 @@ func decisionsOf(p *plan.Plan) *Decisions {
 		}
 	}
 	d.CarriesRows = p.CarriesRows()
-	d.Quick = p.AfterRepair != nil && p.AfterRepair.Quick
+	d.Quick = p.LeavesOldDataUnread()
 	if p.PD != nil && len(p.PD.Newest.ClientURLs) > 0 {
 		d.PDURL = p.PD.Newest.ClientURLs[0]
 	}

@@ -1,6 +1,5 @@
-// Package saverows writes the deleted-rows file after a rewind, from its undo files. It opens these
-// as stores (package keptrows), and then runs the code that saves the rows during a rewind (package
-// deletedrows).
+// Package saverows writes the deleted-rows file of a rewind, from its undo files. It opens these
+// as stores (package keptrows), and lets package deletedrows read them.
 package saverows
 
 import (
@@ -35,7 +34,7 @@ type Options struct {
 	// IsUnasked: the operator has not typed deleted-rows. Save then refuses to write the rows of
 	// encrypted stores, or a file that is known to be incomplete.
 	IsUnasked bool
-	// AskPD returns what PD knows of the GC safe point of the repaired stores.
+	// AskPD returns what PD knows of the GC safe point of the repaired stores. It may be nil.
 	AskPD func(*cluster.Cluster) (export.SafePoint, error)
 }
 
@@ -62,6 +61,8 @@ type Result struct {
 	// UnreadableLines includes their lines. DisputedLines counts those with the field disputed.
 	UnreadableLines int64 `json:"unreadable_lines,omitempty"`
 	DisputedLines   int64 `json:"disputed_lines,omitempty"`
+	// LacksSchema: lines have no table and no columns, because the schema cannot be read.
+	LacksSchema bool `json:"schema_unreadable,omitempty"`
 	// RawEntries counts the deleted entries of RawKV, which the file cannot have.
 	RawEntries int64 `json:"raw_entries_not_saved,omitempty"`
 	// OtherRewinds are the ids of other rewinds whose rows are not saved yet.
@@ -89,6 +90,9 @@ func (r *Result) Err() error {
 			humanize.Plural(r.UnreadableLines, "line", "lines") + " with a destroyed value"
 		e.Advice = hint.Say("if you have left out a store, pass its directory, too. With " +
 			"before_unreadable, the restored row is damaged as well: `check DIR…` names its repair")
+	case r.LacksSchema:
+		e.Reason = "some lines have no table and no columns, because their definition is damaged"
+		e.Advice = hint.Words("if you have left out a store, pass its directory, too")
 	case r.DisputedLines > 0:
 		e.Reason = "disputed marks " + humanize.Plural(r.DisputedLines, "line", "lines") +
 			" in which the replicas contradict each other"
@@ -119,6 +123,7 @@ func Save(ctx context.Context, dirs []rpc.Client, o Options) (*Result, error) {
 	if err := s.chooseRewind(ctx); err != nil {
 		return nil, err
 	}
+	defer askClose.Try(context.WithoutCancel(ctx), dirs, rpc.Empty{})
 	if err := s.write(ctx); errs.Unreadable(err) {
 		return nil, &errs.Error{Class: errs.ErrCorrupt, Op: "save the deleted rows", Err: err,
 			Advice: hint.Words("leave out that store: other replicas may have its rows")}
@@ -275,6 +280,7 @@ func (s *saver) write(ctx context.Context) (err error) {
 	r.File, err = file.Save()
 	s.written, r.RawEntries = file.Describe(r.File), s.files[0].RawEntries
 	r.Lines, r.Doubts, r.UnprovenRows = job.Count.Lines(), job.ListDoubts(), job.Previous.Unproven
+	r.LacksSchema = job.Count.LacksSchema
 	r.UnreadableLines, r.DisputedLines = job.Marked.Unreadable, job.Marked.Disputed
 	return err
 }

@@ -27,7 +27,9 @@ import (
 // Attach makes a directory answer Save. o must open the store without its raft logs, also while
 // TiKV runs.
 func Attach(at *rpc.Local, fs fsys.FS, o scan.Options) {
-	at.Attach(&store{local: at, fs: fs, options: o})
+	s := &store{local: at, fs: fs, options: o}
+	at.Attach(s)
+	at.Defer(s.closeAll)
 }
 
 type store struct {
@@ -37,6 +39,21 @@ type store struct {
 	// tx and kept are set by askOpen.
 	tx   *journal.Tx
 	kept *keptrows.Opened
+	// opened are the stores that askClose closes.
+	opened []*scan.Store
+}
+
+var askClose = rpc.New("rows/close", func(s *store, _ context.Context, _ rpc.Empty) (rpc.Empty,
+	error) {
+	return rpc.Empty{}, s.closeAll()
+})
+
+func (s *store) closeAll() (err error) {
+	for _, opened := range s.opened {
+		err = errors.Join(err, opened.Close())
+	}
+	s.opened = nil
+	return err
 }
 
 // undoFiles describes the undo files of a rewind on one store.
@@ -73,7 +90,7 @@ func (s *store) open(_ context.Context, id string) (*undoFiles, error) {
 	if s.kept, err = keptrows.Open(s.fs, layout, s.tx, ident, s.options); err != nil {
 		return nil, err
 	}
-	s.local.Defer(s.kept.Store.Close)
+	s.opened = append(s.opened, s.kept.Store)
 	u := &undoFiles{StoreID: record.StoreID, IsBare: s.kept.IsBare, Sufficient: s.kept.Sufficient,
 		LacksPrevious: s.kept.Kept.LacksPrevious, HasChanged: s.tx.Check() != nil,
 		IsEncrypted: layout.Encrypted}
@@ -112,7 +129,7 @@ func (s *store) openRepaired(_ context.Context, id string) (r repairedStore, _ e
 	if err != nil {
 		return r, err
 	}
-	s.local.Defer(opened.Close)
+	s.opened = append(s.opened, opened)
 	cluster.Attach(s.local, opened, 1)
 	newer.AttachPrevious(s.local, opened)
 	r.ID = opened.Ident.StoreID

@@ -57,6 +57,9 @@ func (s *saver) findSafePoint(ctx context.Context, c *cluster.Cluster) (mvcc.TS,
 		!slices.ContainsFunc(s.files, func(u *undoFiles) bool { return u.HasChanged }) {
 		return 0, nil
 	}
+	if s.AskPD == nil {
+		return mvcc.MaxTS, nil
+	}
 	ofPD, err := s.AskPD(c)
 	if err != nil {
 		return 0, err
