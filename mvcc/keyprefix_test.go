@@ -1,6 +1,7 @@
 package mvcc_test
 
 import (
+	"encoding/json"
 	"reflect"
 	"testing"
 

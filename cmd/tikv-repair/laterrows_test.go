@@ -397,7 +397,8 @@ func TestDamagedSchemaMakesTheFileIncomplete(t *testing.T) {
 	r := s.runRewind("recover --failed-stores 1,2 --to-ts consistent --force=job-at-t --pd /pd")
 	dir := s.dirs[0] + "/tikv-repair/" + r.Plan.PlanID + "/deleted-rows/"
 	names := slices.Sorted(slices.Values(must(s.mem.List(dir))))
-	values := slices.DeleteFunc(names, func(n string) bool { return !strings.HasPrefix(n, "default") })
+	values := slices.DeleteFunc(names,
+		func(n string) bool { return !strings.HasPrefix(n, "default") })
 	schema := dir + slices.MaxFunc(values,
 		func(a, b string) int { return len(s.file(dir+a)) - len(s.file(dir+b)) })
 	content := s.file(schema)

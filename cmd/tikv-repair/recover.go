@@ -167,7 +167,7 @@ func (a *app) repairCluster(cmd *cobra.Command, dirs []string, o *planOptions) e
 	screen.Consistent = term.WithT(a.Args, term.Consistent)
 	screen.History = hint.Say("`history %D`", dirs).With
 	screen.Replaces, screen.IsStillInPlace = replaced, o.dryRun
-	if !run.last.Coverage.RewindsTo(planner.ToTS) { // otherwise some stores have this rewind already
+	if !run.last.Coverage.RewindsTo(planner.ToTS) { // or some stores have this rewind already
 		screen.WithT = func(value string) hint.Message {
 			return term.WithT(asRecover(cmd, a.Args), value)
 		}

@@ -30,12 +30,14 @@ func (a *app) prepareOnOriginalStores(cmd *cobra.Command, dirs []string,
 		if earlier == nil || o.out != "" {
 			return run, replaced, nil
 		}
-		undoFiles, err := a.resolveUndoFlags(dirs, undoOptions{planID: earlier.RepairID, yes: o.yes},
+		flags := undoOptions{planID: earlier.RepairID, yes: o.yes}
+		undoFiles, err := a.resolveUndoFlags(dirs, flags,
 			"Undo this repair, and plan the rewind from the original stores?")
 		if err != nil || !a.canReplace(ctx, run, undoFiles) {
 			return run, replaced, err
 		}
-		if replaced = earlier.RepairID; o.dryRun {
+		replaced = earlier.RepairID
+		if o.dryRun {
 			return run, replaced, nil
 		}
 		if _, err := undo.UndoAll(ctx, a.AtAll(run.stores), undoFiles); err != nil {

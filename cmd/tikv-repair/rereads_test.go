@@ -208,7 +208,8 @@ func TestResumeReadsTheOldDataOfReset(t *testing.T) {
 			out, _ = p.want(0, "resume", "doing: Compare the replicas")
 		}
 		_, left, _ := strings.Cut(out, "Left for you")
-		if got := p.openReads(); len(got) != open || strings.Contains(left, "Compare the") != isDamaged {
+		got := p.openReads()
+		if len(got) != open || strings.Contains(left, "Compare the") != isDamaged {
 			t.Errorf("damaged: %v; open: %q\n%s", isDamaged, got, out)
 		}
 	}

@@ -334,7 +334,8 @@ func TestOnlyANamedRowsFileFailsARepair(t *testing.T) {
 		return nil
 	}
 	_, said := s.run(8, reset+" --yes --deleted-rows /rows.jsonl", s.dirs...)
-	if !strings.Contains(said, "the rewind is done") || !strings.Contains(said, "deleted-rows /data") {
+	if !strings.Contains(said, "the rewind is done") ||
+		!strings.Contains(said, "deleted-rows /data") {
 		t.Error(said)
 	}
 	s.run(1, "discard --yes", s.dirs...)

@@ -151,7 +151,8 @@ func (d *driver) listSpaceNeeded() map[string]int64 {
 func (d *driver) chooseRowsFile(count *deletedrows.Count) error {
 	wish := d.options.DeletedRows
 	count.IsScattered = d.hasScatteredRows()
-	if d.result.DeletedRows = wish.FindObstacle(count, d.isEncrypted()); d.result.DeletedRows != nil {
+	if unsaved := wish.FindObstacle(count, d.isEncrypted()); unsaved != nil {
+		d.result.DeletedRows = unsaved
 		return nil
 	}
 	if count.Damage != nil {
@@ -194,7 +195,8 @@ func (d *driver) saveDeletedRows(ctx context.Context) error {
 	o.DeletedRows.File = status.File
 	_, err := saverows.Save(rpc.WithSay(ctx, o.Say), stores, saverows.Options{File: o.DeletedRows,
 		RepairID: d.plan.PlanID, Threads: o.Threads, Memory: o.Memory})
-	if status.Saved = err == nil; err == nil || d.noteNoFile(err) == nil {
+	status.Saved = err == nil
+	if status.Saved || d.noteNoFile(err) == nil {
 		return nil
 	}
 	class := errs.ErrIO

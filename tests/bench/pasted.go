@@ -11,6 +11,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/journal"
+	"github.com/tikv-repair/tikv-repair/internal/ops/closing"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 )
 
 // The shape "pasted" plays entire outages. The operator types check, and then pastes the command
@@ -275,6 +280,9 @@ func (op *operator) repairAndResume(args []string) ([]typed, error) {
 	if args, err = printed(repair, "resume"); err != nil {
 		return nil, err
 	}
+	if err := op.skipLaterReadings(); err != nil {
+		return nil, err
+	}
 	pd, err := startPD(op.stores)
 	if err != nil {
 		return nil, err
@@ -297,4 +305,21 @@ func printed(c typed, command string) ([]string, error) {
 	}
 	line := strings.ReplaceAll(lines[len(lines)-1][1], `"${PD_URL:?}"`, "http://"+pdAddress)
 	return strings.Fields(line), nil
+}
+
+// skipLaterReadings notes that the old data was read. Otherwise resume would read it when the
+// cluster serves again, and that is no part of the outage.
+func (op *operator) skipLaterReadings() error {
+	var u undo.Unread
+	dirs := storeDirs(op.home, op.left)
+	for i, dir := range dirs {
+		u.Dirs = append(u.Dirs, hostOf(i+1)+":"+dir)
+	}
+	repairs, err := os.ReadDir(filepath.Join(dirs[0], journal.UndoRoot))
+	notes := closing.Notes{FS: fsys.NewOS(), Dir: filepath.Join(op.home, ".cache", "tikv-repair")}
+	for _, r := range repairs {
+		u.RepairID = r.Name()
+		err = errors.Join(err, notes.NoteChecked(u, u.Dirs), notes.NoteCompared(u, u.Dirs, nil))
+	}
+	return err
 }

@@ -12,12 +12,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/tests/bench/gate"
 )
 
-// The shape "release" compares reset, as users type it, with the way of tikv-ctl. It has the cases
-// of genrelease.go, and the stores of shapes.go.
+// The shape "release" compares reset, as users type it, with the ways of tikv-ctl and BR. It has
+// the cases of genrelease.go, and the stores of shapes.go.
 
-// The goals are multiples of the speed of tikv-ctl's way. They are meant for BENCH_SCALE=1 or
-// above: in smaller stores, fixed costs decide.
-const flushedGoal, compactedGoal = 3, 2
+// The goals are multiples of the speed of the better peer, in processor time. They are meant for
+// BENCH_SCALE=1 or above: in smaller stores, fixed costs decide.
+const flushedGoal, compactedGoal = 3, 1
 
 // rewindCase is one row of the table.
 type rewindCase struct {
@@ -30,7 +30,7 @@ type rewindCase struct {
 	goal          float64
 }
 
-const releaseHead = "| case | tikv-ctl's way, s | `reset`, s | times as fast | goal " +
+const releaseHead = "| case | the better peer, processor s | `reset` | times as fast | goal " +
 	"| cores | MiB | until the file is written, s | file, MB |\n" +
 	"|---|---|---|---|---|---|---|---|---|\n"
 
@@ -42,11 +42,11 @@ func (b *runner) release(_ shape, scale float64) error {
 	}
 	var took []float64
 	for _, c := range cases {
-		ctl, reset, err := b.measureRewind(c)
+		peer, reset, err := b.measureRewind(c)
 		if err != nil {
 			return fmt.Errorf("%s: %w", c.title, err)
 		}
-		b.sheet.TimeGoal(c.title+": times as fast as tikv-ctl's way", ctl.wall/reset.wall,
+		b.sheet.TimeGoal(c.title+": times as fast as the better peer", peer.cpu/reset.cpu,
 			gate.AtLeast(c.goal))
 		b.sheet.MemoryGoal(c.title, reset.Memory, defaultMemory)
 		took = append(took, reset.wall)
@@ -95,43 +95,47 @@ func (b *runner) generateRewinds(scale float64) (cases []rewindCase, _ error) {
 }
 
 // measureRewind runs both sides of a case on fresh copies, and adds its row to the table.
-func (b *runner) measureRewind(c rewindCase) (ctl, reset usage, _ error) {
+func (b *runner) measureRewind(c rewindCase) (peer, reset usage, _ error) {
 	work := filepath.Join(b.dir, "work")
 	defer os.RemoveAll(work)
 	var stores []string
 	for _, s := range c.stores {
 		stores = append(stores, filepath.Join(work, s))
 	}
-	likeCtl := func() (sum usage, err error) {
-		err = errors.Join(clone(c.dir, work), warm(work))
-		for i := 0; i < len(stores) && err == nil; i++ {
-			var u usage
-			u, err = run(b.peer, append([]string{"ctl", stores[i], c.ts, "compact=0"},
-				c.options...)...)
-			sum.wall += u.wall
+	like := func(way string) func() (usage, error) {
+		return func() (sum usage, err error) {
+			err = errors.Join(clone(c.dir, work), warm(work))
+			for i := 0; i < len(stores) && err == nil; i++ {
+				var u usage
+				u, err = run(b.peer, append([]string{way, stores[i], c.ts, "compact=0"},
+					c.options...)...)
+				sum.wall, sum.cpu = sum.wall+u.wall, sum.cpu+u.cpu
+			}
+			return sum, err
 		}
-		return sum, err
 	}
-	used, err := b.mediansOf(likeCtl, func() (usage, error) {
+	used, err := b.mediansOf(like("ctl"), like("br"), func() (usage, error) {
 		return once(c.dir, work, b.ours, append([]string{"reset", "--to-ts", c.ts, "--safe-point",
 			c.safePoint, "--yes", "--progress=none"}, stores...)...)
 	})
 	if err != nil {
-		return ctl, reset, err
+		return peer, reset, err
 	}
-	ctl, reset = used[0], used[1]
+	if peer, reset = used[0], used[2]; used[1].cpu < peer.cpu {
+		peer = used[1]
+	}
 	b.sheet.Usage(c.title+", reset", reset.Usage)
 	var saving usage
 	if strings.Contains(reset.out, " deleted-rows ") { // the file is left to that command
 		saving, err = run(b.ours, append([]string{"deleted-rows", "--progress=none"}, stores...)...)
 		if err != nil {
-			return ctl, reset, err
+			return peer, reset, err
 		}
 		b.sheet.Usage(c.title+", deleted-rows", saving.Usage)
 	}
 	b.table(release.name, releaseHead).add(
 		"| %s | %.1f | %.2f | %.1f | %g | %.2f | %d | %.1f | %d |",
-		c.title, ctl.wall, reset.wall, ctl.wall/reset.wall, c.goal, reset.cpu/reset.wall,
+		c.title, peer.cpu, reset.cpu, peer.cpu/reset.cpu, c.goal, reset.cpu/reset.wall,
 		reset.Memory>>20, reset.wall+saving.wall, (reset.saved+saving.saved)/1e6)
-	return ctl, reset, nil
+	return peer, reset, nil
 }

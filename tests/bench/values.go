@@ -21,7 +21,9 @@ var values = shape{name: "values"}
 
 // The goals.
 const (
-	leastSpeedup = 2    // over tikv-ctl's way, if all rows were updated
+	leastSpeedup = 2    // over the better peer, in processor time, for rows of 2 KB
+	mostExtra    = 0.1  // processor seconds above that peer, for all other cases
+	mostOldBytes = 0.02 // of the store, for these cases
 	mostWritten  = 0.25 // of the deleted values, if all rows were updated
 	mostReads    = 5    // system calls for each deleted row, if the updates are scattered
 )
@@ -40,7 +42,6 @@ var valuesCases = []valuesCase{
 	// Most updates have blocks of old rows to themselves.
 	{"scattered", "2,000 scattered updates, half of 2 KB",
 		[]updatedTable{{600_000, 180, 1000}, {60_000, 2000, 1000}}},
-	// This rewind is large, so deleted-rows looks the previous rows up in the repaired store.
 	{"scattered-large", "the same, and 600 rows of 64 KiB",
 		[]updatedTable{{600_000, 180, 1000}, {60_000, 2000, 1000}, {600, 64<<10 - 2, 600}}},
 }
@@ -93,7 +94,7 @@ func textRow(random *rand.ChaCha8, bytes int) []byte {
 	return hex.AppendEncode(row, text)
 }
 
-const valuesHead = "| case | tikv-ctl's way, s | `reset`, s | times as fast | with `--quick` " +
+const valuesHead = "| case | tikv-ctl's way, processor s | BR's way | `reset` | read, of the store " +
 	"| written, of the deleted values | reads a row | those of `deleted-rows` |\n" +
 	"|---|---|---|---|---|---|---|---|\n"
 
@@ -116,7 +117,7 @@ func (b *runner) values(s shape, _ float64) error {
 		reset := []string{"reset", "--yes", "--progress=none", "--force=most-rows-lost", "--to-ts",
 			beforeRelease.String(), "--safe-point", safePoint.String(), store}
 		used, err := b.mediansOf(side(b.peer, "ctl", store, beforeRelease.String(), "compact=0"),
-			side(b.ours, append(reset, "--quick")...), side(b.ours, reset...))
+			side(b.peer, "br", store, beforeRelease.String(), "compact=0"), side(b.ours, reset...))
 		if err != nil {
 			return err
 		}
@@ -128,21 +129,29 @@ func (b *runner) values(s shape, _ float64) error {
 		for _, t := range c.tables {
 			rows, bytes = rows+float64(t.updates), bytes+float64(t.updates*t.bytes)
 		}
-		ctl, quick, ours := used[0], used[1], used[2]
-		speedup, written := ctl.wall/ours.wall, float64(ours.Written)/bytes
+		size, err := treeBytes(filepath.Join(dir, "1"))
+		if err != nil {
+			return err
+		}
+		ctl, br, ours := used[0], used[1], used[2]
+		peer, read := min(ctl.cpu, br.cpu), float64(ours.Read)/float64(size)
+		written := float64(ours.Written) / bytes
 		reads, laterReads := float64(ours.Reads)/rows, float64(saving.Reads)/rows
-		b.table(s.name, valuesHead).add(
-			"| %s | %.2f (%.2f) | %.2f (%.2f) | %.1f | %.1f | %.3f | %.2f | %.2f |", c.title,
-			ctl.wall, ctl.cpu, ours.wall, ours.cpu, speedup, ctl.wall/quick.wall, written, reads,
-			laterReads)
+		b.table(s.name, valuesHead).add("| %s | %.2f | %.2f | %.2f | %.3f | %.3f | %.2f | %.2f |",
+			c.title, ctl.cpu, br.cpu, ours.cpu, read, written, reads, laterReads)
 		b.sheet.Usage(c.name+", reset", ours.Usage)
-		b.sheet.Usage(c.name+", reset --quick", quick.Usage)
 		b.sheet.Usage(c.name+", deleted-rows", saving.Usage)
 		b.sheet.Value(c.name+", reset: calls that read", gate.Calls, ours.Reads)
 		b.sheet.Value(c.name+", deleted-rows: calls that read", gate.Calls, saving.Reads)
-		if c.tables[0].updates == c.tables[0].rows {
-			b.sheet.TimeGoal(c.name+": times as fast as tikv-ctl's way", speedup,
+		if c.name == "rows2k" {
+			b.sheet.TimeGoal(c.name+": times as fast as the better peer", peer/ours.cpu,
 				gate.AtLeast(leastSpeedup))
+		} else {
+			b.sheet.TimeGoal(c.name+": seconds above the better peer", ours.cpu-peer,
+				gate.AtMost(mostExtra))
+			b.sheet.Goal(c.name+": read, of the store", read, gate.AtMost(mostOldBytes))
+		}
+		if c.tables[0].updates == c.tables[0].rows {
 			b.sheet.Goal(c.name+": written, of the deleted values", written,
 				gate.Below(mostWritten))
 		}

@@ -19,7 +19,7 @@ import (
 
 // longRead is the time from which stores count as large. It is estimated from their sizes and from
 // the threads of their hosts, so the same cluster always gets the same advice.
-const longRead = 10 * time.Second
+const longRead = 3 * time.Second
 
 // estimateReading sets IsLarge and ReadTime for a check that is to read all data of a cluster.
 func (a *App) estimateReading(ctx context.Context, c *checkRun) {

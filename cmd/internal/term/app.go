@@ -65,7 +65,7 @@ type Env struct {
 	// Patience limits the time for which check reads data before it suggests a repair. 0 means one
 	// minute.
 	Patience time.Duration
-	// LongRead replaces the times from which check and resume leave old rows unread, unless it is 0.
+	// LongRead, unless 0, replaces the times from which check and resume leave old rows unread.
 	LongRead time.Duration
 	// Remote has the hooks with which tests replace the network.
 	Remote transport.Options

@@ -98,8 +98,8 @@ func TestStateOf(t *testing.T) {
 			j.ToTS, j.RaftLost, j.Plan.Forced = 9, true, []string{"a", "b"}
 			j.Plan.ByHand = []plan.ByHand{{Region: 4, Store: 1, What: "winner"},
 				{Region: 5, Store: 2, What: "tombstone"}}
-		}, undo.Unfinished, "recover --raft-lost --failed-stores 7,8 --to-ts 9 --winner 4=1 " +
-			"--tombstone 5@2 --force=a,b --pd /pd /1 /2 /3", ""},
+		}, undo.Unfinished, "recover --raft-lost --failed-stores 7,8 --winner 4=1 " +
+			"--tombstone 5@2 --to-ts 9 --force=a,b --pd /pd /1 /2 /3", ""},
 		{"consistent", "begun! . . .", func(j *undo.Journal) {
 			j.RepairID, j.ToTS, j.Plan.Consistent, j.Plan.Failed = "reset-1", 9, true, nil
 		}, undo.Unfinished, "reset --to-ts consistent --pd /pd /1 /2 /3", ""},

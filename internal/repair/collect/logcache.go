@@ -125,7 +125,8 @@ func (s *summary) charge(c *LogCache) error {
 	s.next, s.groups, s.activity = s.grouper.next, s.grouper.out, s.grouper.activity
 	size := s.bytes()
 	left := c.room.Add(s.charged - size)
-	if s.charged = size; left >= 0 {
+	s.charged = size
+	if left >= 0 {
 		return nil
 	}
 	c.room.Add(size)

@@ -40,7 +40,7 @@ func TestFileLeavesRoomForTheRepair(t *testing.T) {
 			}
 			return nil
 		}
-		_, _, chooseErr := f.Choose(true)
+		_, chooseErr := f.Choose(true)
 		_, saveErr := f.Save()
 		files, _ := disk.List("/")
 		if (chooseErr == nil) != c.chosen || (saveErr == nil) != c.saved ||

@@ -123,7 +123,7 @@ func (w *Rewriter) findSettled() error {
 	changed := int64(estimateChanged(ssts, w.options.T)) + int64(db.CF(scan.CFWrite).Log().Len())
 	w.guessesPerLookup = max(1, changed/int64(limits.Of(sample)))
 	if changed <= MaxSmallRecords && w.store.DataBytes() <= MaxSmallFileBytes {
-		w.guessesPerLookup = 1 // a small rewind needs these lookups anyway, and the store keeps them
+		w.guessesPerLookup = 1 // a small rewind needs them all later, and the store keeps them
 	}
 	var all, served []sstFacts
 	share := w.servedShare()

@@ -1,4 +1,4 @@
-package undo
+package undo_test
 
 import (
 	"slices"
@@ -11,6 +11,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair"
 	"github.com/tikv-repair/tikv-repair/internal/repair/clean"
 	"github.com/tikv-repair/tikv-repair/internal/repair/collect"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/scan"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/pddirs"
@@ -53,7 +54,7 @@ func TestRegionMetaAside(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, dir := range []string{"/store0", "/store1"} {
-		b, err := Undo(fs, dir, Options{})
+		b, err := undo.Undo(fs, dir, undo.Options{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -61,7 +62,7 @@ func TestRegionMetaAside(t *testing.T) {
 		if err != nil || !there || len(b.Notes) != 2-i { // one names the other store
 			t.Errorf("%s: region-meta %v, %q, %v", dir, there, b.Notes, err)
 		}
-		if b, err = Discard(fs, dir, Options{}); err != nil || len(b.Notes) > 0 {
+		if b, err = undo.Discard(fs, dir, undo.Options{}); err != nil || len(b.Notes) > 0 {
 			t.Errorf("discard %s: %q, %v", dir, b.Notes, err)
 		}
 	}

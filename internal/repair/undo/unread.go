@@ -23,7 +23,7 @@ func findUnread(dirs []*DirStatus) (u Unread) {
 			case d.PD || j.State != journal.Done || j.Plan == nil:
 			case j.Plan.Quick:
 				quick = &d.Journals[i]
-			case j.Command == agent.CommandRecover: // a reset of release 0.11 has not read everything
+			case j.Command == agent.CommandRecover: // a reset of 0.11.0 has not read everything
 				quick = nil
 			}
 		}
