@@ -5,6 +5,9 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -48,5 +51,29 @@ func Overwrite(fs fsys.FS, dir string, file []byte, commit, safePoint mvcc.TS) e
 	if newer != nil {
 		err = errors.Join(err, Put(fs, dir, newer...))
 	}
+	if err == nil {
+		err = fillEmptyLog(fs, s.DB.WALDir, s.DB.CF(scan.CFWrite).Meta.LogNumber)
+	}
 	return errors.Join(err, Start(fs, dir))
+}
+
+// fillEmptyLog moves the next write-ahead log into an empty one, from a number on. RocksDB never
+// leaves an empty log for a newer one, so check would take that for a loss.
+func fillEmptyLog(fs fsys.FS, dir string, first uint64) error {
+	names, err := fs.List(dir)
+	empty := ""
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		if !strings.HasSuffix(name, ".log") || name < fmt.Sprintf("%06d.log", first) {
+			continue
+		}
+		path := fs.PathJoin(dir, name)
+		if st, err := fs.Stat(path); err != nil {
+			return err
+		} else if st.Size() == 0 {
+			empty = path
+		} else if empty != "" {
+			return fs.Rename(path, empty)
+		}
+	}
+	return err
 }
