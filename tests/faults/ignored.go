@@ -78,7 +78,10 @@ var printedCure = regexp.MustCompile(`tikv-repair ((?:recover|mend --key) [^;\n]
 func (p *person) judgePrintedCure(refusal string) {
 	found := printedCure.FindStringSubmatch(strings.ReplaceAll(refusal, "\\\n", " "))
 	if found == nil {
-		p.find(noCure, "%.400s", refusal)
+		asksForID := strings.Contains(refusal, "--failed-stores")
+		if !p.excuses(twinStores, asksForID && len(p.withoutIdentity()) > 1) {
+			p.find(noCure, "%.400s", refusal)
+		}
 		return
 	}
 	s := p.runOn(clone(p.t, p.mem), 0, append(strings.Fields(found[1]), "--dry-run"))
