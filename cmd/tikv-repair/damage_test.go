@@ -223,7 +223,7 @@ func (w *ward) damage(f sick, r *rand.Rand) {
 var costs = regexp.MustCompile(`; (it has data of|\d+ visible value).*`)
 
 // check and verify say the same about a damaged file. verify reads on behind it, and adds which
-// rows are missing. A verb that writes refuses the file. collect names what is lost: apply repairs
+// rows are missing. reset repairs the file, or refuses. collect names what is lost: apply repairs
 // the store.
 func TestDamageHasOneName(t *testing.T) {
 	fixtures.Long(t)
@@ -233,9 +233,9 @@ func TestDamageHasOneName(t *testing.T) {
 		return func(b []byte) []byte { b[at] ^= 1; return b }
 	}
 	for _, c := range []struct {
-		file, name string
-		hurt       func([]byte) []byte // nil: the file is gone
-		refused    bool
+		file, name  string
+		hurt        func([]byte) []byte // nil: the file is gone
+		needsRepair bool
 	}{
 		{"db/000065.log", "error wal-damage", flipped(70_000), true},
 		{"db/000064.sst", "error damaged-file", nil, true},
@@ -275,7 +275,8 @@ func TestDamageHasOneName(t *testing.T) {
 				t.Errorf("collect: exit %d\n%s", got.status, got.talk)
 			}
 			reset := w.run([]string{"reset", "--to-ts", at, "--safe-point", "1", "-n", dir})
-			if c.refused && reset.status != 1 && reset.status != 2 ||
+			isHandled := reset.status == 1 || strings.Contains(reset.out, "\nDamage in ")
+			if c.needsRepair && !isHandled ||
 				!strings.Contains(reset.out+reset.talk, path.Base(name)) {
 				t.Errorf("reset: exit %d\n%s%s", reset.status, reset.out, reset.talk)
 			}

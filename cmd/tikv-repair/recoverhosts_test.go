@@ -148,6 +148,9 @@ func (c *cutCluster) cutEverywhere(from *vfs.MemFS, line string,
 		}
 		late := strings.HasSuffix(cut.Name, "close") || cut.Name == "end" ||
 			writes && cut.Name == "undo/status" // for the last lines of undo
+		if cut.Name == "rows/note-saved" { // the file is complete by then
+			late = strings.Contains(out.String(), "discard will not know")
+		}
 		// A finished undo checks the cluster. After a cut, it must leave that to the operator.
 		if line == c.undo && old == len(c.dirs) {
 			late = late || strings.Contains(out.String(), "before you start a server")

@@ -54,7 +54,7 @@ func TestOnlyAnEarlierTUndoesARewind(t *testing.T) {
 	w := withPDs{t, fixtures.Mem(t, "multi5-lost3", fixtures.WithPD())}
 	const rest = " --yes --pd /pd" + twoStores
 	w.run(0, "recover --failed-stores 1,5,9 --force=most-rows-lost --to-ts "+earlyT+rest)
-	w.run(0, "reset --to-ts "+lateT+rest, "Nothing to do", "!undone")
+	w.run(1, "reset --to-ts "+lateT+rest, "rewound-before", "!undone")
 	w.run(0, "reset --to-ts consistent"+rest, "!undone")
 	w.run(1, "reset --to-ts 2026-01-01T00:00:00Z"+rest, "!undone") // it is refused
 	w.run(0, "status"+twoStores, "is done")

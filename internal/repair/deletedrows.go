@@ -21,6 +21,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
+	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
@@ -196,7 +197,7 @@ func (d *driver) saveDeletedRows(ctx context.Context) error {
 	_, err := saverows.Save(rpc.WithSay(ctx, o.Say), stores, saverows.Options{File: o.DeletedRows,
 		RepairID: d.plan.PlanID, Threads: o.Threads, Memory: o.Memory})
 	status.Saved = err == nil
-	if status.Saved || d.noteNoFile(err) == nil {
+	if status.Saved || d.noteNoFile(err) == nil && !transport.Unreachable(err) {
 		return nil
 	}
 	class := errs.ErrIO

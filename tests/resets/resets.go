@@ -31,7 +31,7 @@ type Options struct {
 	Say       func(format string, args ...any)
 }
 
-// Run does what the command reset does to one store.
+// Run rewinds one store: as reset does with Quick, and else as recover does.
 func Run(ctx context.Context, fs fsys.FS, dir string, so scan.Options,
 	o Options) (*agent.Rewind, error) {
 	before, err := journal.List(fs, dir)

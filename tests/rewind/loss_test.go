@@ -3,7 +3,6 @@ package rewind_test
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"slices"
@@ -82,8 +81,8 @@ func TestRowLossIsRefused(t *testing.T) {
 	}
 }
 
-// A value that a reader at T needs and that is gone is found before anything is written.
-func TestUnreadableRowsAreNamed(t *testing.T) {
+// A value that a reader at T needs and that is gone is restored first. --quick leaves it.
+func TestMissingValuesComeFromTheRaftLogs(t *testing.T) {
 	const name = "single-levels"
 	at := named(t, name)[2]
 	gone := fixtures.Mem(t, name)
@@ -97,31 +96,37 @@ func TestUnreadableRowsAreNamed(t *testing.T) {
 		}
 	}
 	sh.apply(t, gone)
-	want := fmt.Sprintf("unreadable-rows: the values of %d rows at T cannot be read", lost)
-	_, err := tryReset(fixtures.Disk(gone), dataDir, to(at))
-	if !errors.Is(err, errs.ErrProblems) || !strings.Contains(err.Error(), want) {
-		t.Errorf("%v\nwant: %s", err, want)
-	}
 	quick := to(at)
 	quick.Quick = true
-	for _, o := range []resets.Options{quick, forced(to(at), "unreadable-rows")} {
-		if res := reset(t, fixtures.Disk(fixtures.Clone(t, gone)), dataDir,
-			o); res.State != commit.StateDone {
-			t.Errorf("%+v", res)
-		}
+	res := reset(t, fixtures.Disk(fixtures.Clone(t, gone)), dataDir, quick)
+	if res.State != commit.StateDone {
+		t.Errorf("%+v", res)
+	}
+	demandRestoredValues(t, gone, name, at)
+}
+
+// demandRestoredValues rewinds a damaged copy of a fixture, whose raft logs have the values.
+func demandRestoredValues(t *testing.T, damaged *vfs.MemFS, name string, at mvcc.TS) {
+	t.Helper()
+	var rows [2]string
+	for i, mem := range []*vfs.MemFS{damaged, fixtures.Mem(t, name)} {
+		fs := fixtures.Disk(mem)
+		reset(t, fs, dataDir, to(at))
+		s := open(t, fs, dataDir)
+		rows[i] = string(dump(t, s, at))
+		s.Close()
+	}
+	if rows[0] != rows[1] {
+		t.Error("the rows at T differ from those of the intact store")
 	}
 }
 
-// No flag accepts a damaged file, because the rewind would leave it in the store.
-func TestDamagedValuesAreRefused(t *testing.T) {
+func TestDamagedValuesComeFromTheRaftLogs(t *testing.T) {
 	const name = "single-levels"
 	at := named(t, name)[2]
 	mem := fixtures.Mem(t, name)
 	damageValues(t, mem, at)
-	_, err := tryReset(fixtures.Disk(mem), dataDir, forced(to(at), "unreadable-rows"))
-	if !errors.Is(err, errs.ErrCorrupt) || !strings.Contains(errs.Next(err), "recover --to-ts") {
-		t.Errorf("%v\nnext: %s", err, errs.Next(err))
-	}
+	demandRestoredValues(t, mem, name, at)
 }
 
 // A rewind that was interrupted looks for unreadable values again before it continues: the disk may

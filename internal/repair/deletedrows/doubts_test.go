@@ -7,6 +7,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/plan/loss"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
+	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 )
 
 func TestDoubts(t *testing.T) {
@@ -18,7 +19,8 @@ func TestDoubts(t *testing.T) {
 	if got := FindDoubts(plain(), false); got != nil {
 		t.Errorf("a plain rewind has the doubts %v", got)
 	}
-	inexact := Job{Count: new(Count), Note: &plan.RowsNote{Doubts: FindDoubts(plain(), true)}}
+	inexact := Job{Count: new(Count), Previous: new(newer.Previous),
+		Note: &plan.RowsNote{Doubts: FindDoubts(plain(), true)}}
 	if got := inexact.ListDoubts(); !slices.Equal(got, []Doubt{Unlisted, ReplicasDiffer}) {
 		t.Errorf("an inexact count of different replicas has the doubts %v", got)
 	}
