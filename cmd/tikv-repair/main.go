@@ -75,7 +75,6 @@ func addCommands(c *term.App) {
 	for _, cmd := range a.Root.Commands() {
 		a.addDeploymentSupport(cmd)
 	}
-	// If a suggested next step needs a flag that reset lacks, suggest recover instead.
 	a.Root.RunE = a.printStartScreen
 	a.Root.AddCommand(a.versionCmd())
 	a.Root.InitDefaultHelpCmd()
