@@ -13,14 +13,14 @@ import (
 var errorLine = regexp.MustCompile(`(?m)^(?:error|fatal) ([a-z-]+).*`)
 
 // openErrors returns the errors of a check that prints a repair, unless the person has accepted
-// them.
+// them. pd-ids is for resume, whose stand-in for PD leaves PD's directory as it is.
 func (p *person) openErrors(checked screen) (lines []string) {
 	isRepair := func(words []string) bool { return words[0] == "recover" || words[0] == "mend" }
 	if !slices.ContainsFunc(checked.commands(), isRepair) {
 		return nil
 	}
 	for _, found := range errorLine.FindAllStringSubmatch(checked.stdout, -1) {
-		if !slices.Contains(p.forced, found[1]) {
+		if !slices.Contains(p.forced, found[1]) && found[1] != "pd-ids" {
 			lines = append(lines, found[0])
 		}
 	}
