@@ -3,7 +3,6 @@ package faults
 import (
 	"cmp"
 	"fmt"
-	"math"
 	"regexp"
 	"slices"
 	"strings"
@@ -36,8 +35,8 @@ const (
 var valuesDestroyed = newExcuse("values-destroyed",
 	"without the schema, a row that GC has left without its value looks damaged")
 
-var valuesCollected = newExcuse("values-collected",
-	"T is below the safe point, and only a full repair looks for the values that GC has taken")
+var rowsCollected = newExcuse("rows-collected",
+	"T is below the safe point, and GC has taken a version or a value that a reader at T needs")
 
 // twin returns another operator, who has a copy of the cluster as the outage has left it.
 func (p *person) twin() *person {
@@ -63,12 +62,11 @@ func (v *verdict) mayLack(row string, x version) bool {
 	return v.excusesDrop(row) || v.excuses(lockStays, v.locks[prewrite{row, x.start}])
 }
 
-// lacksValueAt tells whether GC has taken a long value that a reader at t needs, and has left its
-// version.
-func (l *life) lacksValueAt(t mvcc.TS) bool {
-	return l.age.valuesFirst && slices.ContainsFunc(keysOf(l.history), func(row string) bool {
+// isCollectedAt tells whether GC may take the version of a row that a reader at t finds.
+func (l *life) isCollectedAt(t mvcc.TS) bool {
+	return slices.ContainsFunc(keysOf(l.history), func(row string) bool {
 		x := l.history.at(row, t)
-		return x.exists() && len(x.value) > math.MaxUint8 && l.isGarbage(row, x)
+		return x.exists() && x.commit < l.history.at(row, l.safePoint).commit
 	})
 }
 
@@ -104,7 +102,7 @@ func (p *person) workQuickly() ending {
 	hasReadAll := strings.Contains(p.story.String(), "reading all files")
 	if (isNamed || hasReadAll) && p.undamaged() &&
 		!p.excuses(valuesDestroyed, p.life.age.halfDestroyed && p.life.dropped != 0) &&
-		!p.excuses(valuesCollected, !isNamed && p.life.lacksValueAt(p.toTS)) {
+		!p.excuses(rowsCollected, p.life.isCollectedAt(full.rewoundTo())) {
 		p.find(falseAlarm, "without a fault, --quick reads all (%t), or a deferred check fails (%t)",
 			hasReadAll, isNamed)
 	}
