@@ -12,21 +12,17 @@
 package logrestore
 
 import (
-	"cmp"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
 const searching = "looking for compacted log entries"
-
-// reader is raftlog.Store.Entries for one region.
-type reader func(from, to uint64, fn func(raftstate.Entry) error) error
 
 // segment is a part of one region's log in which the region has one version, and so one range. All
 // its entries can be read.
@@ -35,7 +31,7 @@ type segment struct {
 	// last; it is first-1 while the segment is empty.
 	region, first, last uint64
 	version             uint64 // 0: no entry has a command
-	read                reader
+	*regionLog
 	// refused are the write commands that TiKV did not execute, ascending.
 	refused []uint64
 	// step is the split or merge command at last, if the segment ends with one.
@@ -45,12 +41,13 @@ type segment struct {
 }
 
 // history has the segments of the logs in the files of a store. It reads the log of a region when
-// its segments are first asked for.
+// its segments are first asked for, and all logs once it has read a few.
 type history struct {
 	*raftlog.Past
 	s *scan.Store
 	// logs caches the results of segments, and sources those of mergeSourceSegments, by region.
 	logs, sources map[uint64][]*segment
+	hasAll        bool // cutAll has begun
 	// err is the first error of reading. The answers are incomplete from then on.
 	err error
 }
@@ -83,21 +80,51 @@ func readHistory(s *scan.Store) (*history, error) {
 
 // segments returns the segments of a region, the oldest first.
 func (h *history) segments(id uint64) []*segment {
-	all, known := h.logs[id]
-	if known {
-		return all
+	const fewLogs = 4 // one log alone can cost as many bytes as all together
+	if _, known := h.logs[id]; !known && !h.hasAll && len(h.logs) >= fewLogs {
+		h.cutAll()
 	}
-	for _, run := range h.Runs[id] {
-		interrupted := progress.Stopped(h.s.FS)
-		h.err = cmp.Or(h.err, interrupted)
-		if h.err == nil {
-			var list []*segment
-			list, h.err = cut(id, run.First, run.Last, run.Entries)
-			all = append(all, list...)
+	h.cutLogs(id)
+	return h.logs[id]
+}
+
+// cutAll reads the logs of all regions, also of those that are gone.
+func (h *history) cutAll() {
+	h.hasAll = true
+	h.cutLogs(slices.Sorted(maps.Keys(h.Runs))...)
+	h.cutSourceLogs(slices.Sorted(maps.Keys(h.Targets))...)
+}
+
+// cutLogs adds some regions to h.logs.
+func (h *history) cutLogs(ids ...uint64) {
+	var cutters []*cutter
+	for _, id := range ids {
+		if _, known := h.logs[id]; known {
+			continue
+		}
+		h.logs[id] = nil
+		for _, run := range h.Runs[id] {
+			cutters = append(cutters, &cutter{region: id, source: &regionLog{own: run}})
 		}
 	}
-	h.logs[id] = all
-	return all
+	h.cut(cutters, h.logs)
+}
+
+// cut lets each cutter read its log, and adds the segments to those of its region.
+func (h *history) cut(cutters []*cutter, to map[uint64][]*segment) {
+	if h.err != nil || len(cutters) == 0 {
+		return
+	}
+	var reads []logRead
+	for _, c := range cutters {
+		reads = append(reads, logRead{c.source, c.source.own.First, c.source.end(),
+			func(e raftstate.Entry) error { c.add(e); return nil }})
+	}
+	const skipsDamage = true // it becomes a hole
+	h.err = readTogether(h.s, reads, skipsDamage)
+	for _, c := range cutters {
+		to[c.region] = append(to[c.region], c.out...)
+	}
 }
 
 // splitOf returns the segment whose step creates a region; nil if there is none.
@@ -127,58 +154,56 @@ func (h *history) lastStep(regions []uint64, matches func(*raftstate.Admin) bool
 	return last
 }
 
-// mergeSourceSegments returns the result of readSourceLog for a region; nil if the logs do not have
-// its merge.
+// mergeSourceSegments returns the segments of the source of a merge, up to that merge; nil if the
+// logs do not have it.
 func (h *history) mergeSourceSegments(id uint64) []*segment {
-	all, known := h.sources[id]
-	if known {
-		return all
-	}
-	if target := h.mergeOf(id); target != nil && h.err == nil {
-		all, h.err = h.readSourceLog(id, target)
-	}
-	h.sources[id] = all
-	return all
+	h.cutSourceLogs(id)
+	return h.sources[id]
 }
 
-// readSourceLog returns the segments of the region id, the source of a merge, up to that merge.
-// target is the segment that ends with the CommitMerge. This store may never have written the last
-// entries of the source, but the CommitMerge carries a copy of them.
-func (h *history) readSourceLog(id uint64, target *segment) ([]*segment, error) {
-	var carried []raftstate.Entry
+// cutSourceLogs adds some regions to h.sources.
+func (h *history) cutSourceLogs(ids ...uint64) {
+	var cutters []*cutter
+	for _, id := range ids {
+		if _, known := h.sources[id]; known {
+			continue
+		}
+		h.sources[id] = nil
+		if target := h.mergeOf(id); target != nil && h.err == nil {
+			log, err := h.findSourceLog(id, target)
+			if h.err = errs.IgnoreUnreadable(err); err == nil {
+				cutters = append(cutters, &cutter{region: id, source: log})
+			}
+		}
+	}
+	h.cut(cutters, h.sources)
+}
+
+// findSourceLog returns the log of the region id, the source of a merge. target is the segment that
+// ends with the CommitMerge.
+func (h *history) findSourceLog(id uint64, target *segment) (*regionLog, error) {
+	log := new(regionLog)
 	if err := target.read(target.last, target.last+1, func(e raftstate.Entry) (err error) {
-		_, carried, err = raftstate.MergeEntries(e)
+		_, log.carried, err = raftstate.MergeEntries(e)
 		return err
 	}); err != nil {
-		return nil, errs.IgnoreUnreadable(err)
+		return nil, err
 	}
-	// The entries below border come from the region's own log, and the others from the command.
 	last := target.step.Commit
 	border := last + 1
-	if len(carried) > 0 {
-		border = carried[0].Index
+	if len(log.carried) > 0 {
+		border = log.carried[0].Index
 	}
-	own := raftlog.Run{First: border}
+	log.carried = slices.DeleteFunc(log.carried,
+		func(e raftstate.Entry) bool { return e.Index > last })
+	log.own.First = border
 	for _, run := range h.Runs[id] {
 		if run.First < border && border-1 <= run.Last {
-			own = run
+			log.own = run
 		}
 	}
-	return cut(id, own.First, last, func(from, to uint64, fn func(raftstate.Entry) error) error {
-		if from < border {
-			if err := own.Entries(from, min(to, border), fn); err != nil {
-				return err
-			}
-		}
-		for _, e := range carried {
-			if from <= e.Index && e.Index < to {
-				if err := fn(e); err != nil {
-					return err
-				}
-			}
-		}
-		return nil
-	})
+	log.own.Last = min(border-1, last)
+	return log, nil
 }
 
 // segmentAt returns the newest segment that has an entry; nil if there is none.
@@ -204,7 +229,7 @@ func (g *segment) termAt(index uint64) (term uint64, err error) {
 // the headers of the commands.
 type cutter struct {
 	region uint64
-	read   reader
+	source *regionLog
 	// out has the segments so far. begin appends to it.
 	out []*segment
 
@@ -217,26 +242,10 @@ type cutter struct {
 	stepConf uint64 // conf_ver in the header of the last step
 }
 
-// cut returns the segments of the entries from first to last.
-func cut(region, first, last uint64, read reader) ([]*segment, error) {
-	c := cutter{region: region, read: read}
-	for from := first; from <= last; from++ { // skips the entry that cannot be read
-		err := read(from, raftlog.After(last), func(e raftstate.Entry) error {
-			c.add(e)
-			from = e.Index + 1
-			return nil
-		})
-		if !errs.Unreadable(err) {
-			return c.out, err
-		}
-	}
-	return c.out, nil
-}
-
 // begin opens an empty segment at index. before is the segment that it continues; nil after a hole.
 func (c *cutter) begin(index uint64, before *segment, version uint64) {
 	c.open = &segment{region: c.region, first: index, last: index - 1, version: version,
-		read: c.read, before: before}
+		regionLog: c.source, before: before}
 	c.out = append(c.out, c.open)
 	if before != nil {
 		before.after = c.open
@@ -304,10 +313,10 @@ func (g *segment) versionAfter(index uint64) uint64 {
 	return g.version
 }
 
-// eachWrite calls fn with the requests of each write command that TiKV has executed, from first to
-// last.
-func (g *segment) eachWrite(first, last uint64, fn func([]raftstate.Request) error) error {
-	return g.read(first, last+1, func(e raftstate.Entry) error {
+// visitWrites returns a function for the entries of the segment. It calls fn with the requests of
+// each write command that TiKV has executed.
+func (g *segment) visitWrites(fn func([]raftstate.Request) error) func(raftstate.Entry) error {
+	return func(e raftstate.Entry) error {
 		cmd, err := raftstate.Decode(e)
 		if err != nil {
 			return err
@@ -317,7 +326,7 @@ func (g *segment) eachWrite(first, last uint64, fn func([]raftstate.Request) err
 			return nil
 		}
 		return fn(cmd.Requests)
-	})
+	}
 }
 
 // errStop ends the walk through a log early. It is no failure.

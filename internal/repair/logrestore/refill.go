@@ -36,32 +36,32 @@ func (l *Logs) Refill(lost rowrestore.Lost) (records int64, reached []keyrange.S
 	if err != nil {
 		return 0, nil, err
 	}
+	h, err := l.history()
+	if err != nil {
+		return 0, nil, err
+	}
 	all := func(raftstate.Region) bool { return true }
 	if lost.Unflushed { // the records were in write-ahead logs, which all regions share
-		return l.refill(lost, applied, all, (*rowrestore.Restorer).Restore)
+		return h.refill(lost, applied, all, (*rowrestore.Restorer).Restore)
 	}
 	// First read only the logs of the regions with lost records. But a version that an earlier
 	// rewind has deleted must not come back, and the evidence of that rewind can be in any log.
 	// If the result depends on that, RestoreAlone fails, and all logs are read.
-	records, reached, err = l.refill(lost, applied, lost.Touches,
+	records, reached, err = h.refill(lost, applied, lost.Touches,
 		(*rowrestore.Restorer).RestoreAlone)
 	if errors.Is(err, rowrestore.ErrMayBeRewound) {
-		return l.refill(lost, applied, all, (*rowrestore.Restorer).Restore)
+		return h.refill(lost, applied, all, (*rowrestore.Restorer).Restore)
 	}
 	return records, reached, err
 }
 
 // refill is Refill with the logs of the chosen regions. writeBack puts the records into the
 // store's view: it is Restorer.Restore or RestoreAlone.
-func (l *Logs) refill(lost rowrestore.Lost, applied map[uint64]Around,
+func (h *history) refill(lost rowrestore.Lost, applied map[uint64]Around,
 	chosen func(raftstate.Region) bool,
 	writeBack func(*rowrestore.Restorer) (int64, error)) (records int64, reached []keyrange.Span,
 	err error) {
-	s := l.Store
-	h, err := l.history()
-	if err != nil {
-		return 0, nil, err
-	}
+	s := h.s
 	// Find the usable entries: start at the applied index of each region, and trace backwards.
 	t := tracer{history: h, applied: applied, keys: map[*segment][]keyrange.Span{},
 		waiting: map[uint64][]*segment{}, ends: map[*segment]uint64{}, lostInSSTs: !lost.Unflushed}
@@ -103,17 +103,21 @@ func restore(s *scan.Store, lost rowrestore.Lost, parts []logPart,
 	defer progress.Begin(s.FS, "taking records from the raft logs").End()
 	r := rowrestore.NewRestorer(s, lost)
 	defer func() { err = cmp.Or(err, r.Close()) }()
-	for _, p := range parts {
-		if err := p.eachWrite(p.from, p.to, func(list []raftstate.Request) error {
-			if slices.ContainsFunc(list, func(q raftstate.Request) bool {
-				return q.Op == raftstate.OpIngest
-			}) {
-				ingested = append(ingested, p.keys...)
+	for _, round := range inRounds(parts) {
+		var reads []logRead
+		for _, p := range round {
+			add := func(list []raftstate.Request) error {
+				if slices.ContainsFunc(list, func(q raftstate.Request) bool {
+					return q.Op == raftstate.OpIngest
+				}) {
+					ingested = append(ingested, p.keys...)
+				}
+				return r.Add(list, p.keys)
 			}
-			interrupted := progress.Stopped(s.FS)
-			addErr := r.Add(list, p.keys)
-			return cmp.Or(interrupted, addErr)
-		}); err != nil {
+			reads = append(reads, logRead{p.regionLog, p.from, p.to + 1, p.visitWrites(add)})
+		}
+		const skipsDamage = false
+		if err := readTogether(s, reads, skipsDamage); err != nil {
 			return 0, nil, err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/engine/rocks"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/raftstate"
@@ -28,7 +29,8 @@ func must(t *testing.T, err error) {
 
 // logOf returns a log that begins at index 1. Each word is an entry: w3 writes at version 3 of the
 // region, s3 splits it, e is empty, and x cannot be read. A leading + raises the term.
-func logOf(t *testing.T, words []string) reader {
+func logOf(t *testing.T,
+	words []string) func(uint64, uint64, func(raftstate.Entry) error) error {
 	return func(from, to uint64, fn func(raftstate.Entry) error) error {
 		for i := from; i < to; i++ {
 			word := strings.TrimPrefix(words[i-1], "+")
@@ -75,8 +77,11 @@ func TestSegments(t *testing.T) {
 		{"the first entry of a leader is missing", "w3 +w3", "|1-1@3|2-2@3"},
 	} {
 		words := strings.Fields(c.log)
-		segments, err := cut(2, 1, uint64(len(words)), logOf(t, words))
-		must(t, err)
+		run := raftlog.Run{First: 1, Last: uint64(len(words)), Entries: logOf(t, words)}
+		h := history{Past: &raftlog.Past{Runs: map[uint64][]raftlog.Run{2: {run}}},
+			s: &scan.Store{}, logs: map[uint64][]*segment{}}
+		segments := h.segments(2)
+		must(t, h.err)
 		got := ""
 		for _, g := range segments {
 			joint := ">"
