@@ -15,16 +15,35 @@ import (
 // WritesAfter opens [lower, upper) of the write column family without the SSTs that have no record
 // after a time. For later records, the stream is exact. The caller must ignore all others.
 func (s *Store) WritesAfter(t mvcc.TS, lower, upper []byte) (*rocks.Stream, error) {
+	old, err := s.findOldSSTs(t, lower, upper)
+	if err != nil {
+		return nil, err
+	}
+	return s.DB.CF(CFWrite).NewStreamWithout(old, lower, upper)
+}
+
+// AllWritesAfter is WritesAfter for all keys, with the records that are deleted or overwritten.
+func (s *Store) AllWritesAfter(t mvcc.TS) (*rocks.Pass, error) {
+	all := SpanOf(nil, nil)
+	old, err := s.findOldSSTs(t, all.Start, all.End)
+	if err != nil {
+		return nil, err
+	}
+	return s.DB.CF(CFWrite).NewPassWithout(old, all.Start, all.End, nil)
+}
+
+// findOldSSTs returns the SSTs of the write column family that have no record after t.
+func (s *Store) findOldSSTs(t mvcc.TS, lower, upper []byte) (map[uint64]bool, error) {
 	bounds, err := s.TimeBounds(CFWrite)
 	if bounds == nil { // an error that comes with bounds is about lost SSTs, which are not skipped
 		return nil, err
 	}
-	writes, old := s.DB.CF(CFWrite), map[uint64]bool{}
-	for _, f := range writes.Touching(lower, upper) {
+	old := map[uint64]bool{}
+	for _, f := range s.DB.CF(CFWrite).Touching(lower, upper) {
 		b := bounds.Of(f.Number)
 		old[f.Number] = b.Trust && b.Max <= t
 	}
-	return writes.NewStreamWithout(old, lower, upper)
+	return old, nil
 }
 
 // SliceOfChanges returns a part of [lower, upper) outside of which v has the same rows as another

@@ -79,6 +79,16 @@ func (o *output) addVersion(row []byte, k ikey.Key, record []byte) error {
 	return o.add(scan.CFWrite, k, record)
 }
 
+// addHidden adds a write record that GC or a tombstone has deleted, below a deletion. It can be the
+// only proof that a lock on another store has committed.
+func (o *output) addHidden(key, record []byte) error {
+	deletion := ikey.Key{User: key, Seq: 1, Kind: ikey.KindDelete}
+	if err := o.add(scan.CFWrite, deletion, nil); err != nil {
+		return err
+	}
+	return o.add(scan.CFWrite, put(key, 0), record)
+}
+
 // addNote adds the note of a row. The deleted-rows file has no index entries, so they need none.
 func (o *output) addNote(row []byte, note newer.Note) error {
 	if keyrange.IsIndexKey(row[1:]) {

@@ -209,47 +209,72 @@ func (w *writer) copyPrevious(out *output, row []byte) error {
 	return out.addVersion(row, put(mvcc.AppendTS(bytes.Clone(row), commit), w.LastSeq+1), record)
 }
 
-// copyRows copies the versions after T that a stream has, if wanted, and those at T of their rows.
-func (w *writer) copyRows(out *output, in *rocks.Stream, onlyAtT bool) error {
-	var current []byte
-	endRow := func() error {
-		if current != nil && !keyrange.IsIndexKey(current[1:]) {
-			if err := w.copyPrevious(out, current); err != nil {
-				return err
-			}
+// finishRow copies the version at T of a row, which may be nil, and the long values of all its
+// copied versions.
+func (w *writer) finishRow(out *output, row []byte) error {
+	if row != nil && !keyrange.IsIndexKey(row[1:]) {
+		if err := w.copyPrevious(out, row); err != nil {
+			return err
 		}
-		return out.endRow()
 	}
-	err := w.eachRecord(in, func() error {
-		row, commit, ok := mvcc.SplitKey(in.User())
-		if !ok || commit <= w.T && !onlyAtT {
-			return nil
-		}
-		if !bytes.Equal(row, current) {
-			if err := endRow(); err != nil {
-				return err
-			}
-			current = append(current[:0], row...)
-		}
-		if onlyAtT {
-			return nil
-		}
-		return out.addVersion(row, put(in.User(), in.Seq()), in.Value())
-	})
-	if err != nil {
-		return err
-	}
-	return endRow()
+	return out.endRow()
 }
 
 // copyVersions copies all versions after T, with their previous ones.
-func (w *writer) copyVersions(out *output) error {
-	all := scan.SpanOf(nil, nil)
-	in, err := w.Store.WritesAfter(w.T, all.Start, all.End)
+func (w *writer) copyVersions(out *output) (err error) {
+	in, err := w.Store.AllWritesAfter(w.T)
 	if err != nil {
 		return err
 	}
-	return w.copyRows(out, in, false)
+	var current, lastKey []byte // current is the row of the last visible version
+	var isCopied bool
+	copyRecord := func() error {
+		row, commit, ok := mvcc.SplitKey(in.User())
+		if !ok || commit <= w.T {
+			return nil
+		}
+		isNewest := !bytes.Equal(in.User(), lastKey)
+		lastKey, isCopied = append(lastKey[:0], in.User()...), isCopied && !isNewest
+		if isCopied || in.Kind() != ikey.KindPut {
+			return nil
+		}
+		isCopied = true
+		if current != nil && !bytes.Equal(row, current) {
+			if err := w.finishRow(out, current); err != nil {
+				return err
+			}
+			current = nil
+		}
+		if !isNewest || in.Covered() {
+			return out.addHidden(in.User(), in.Value())
+		}
+		if current == nil {
+			current = bytes.Clone(row)
+		}
+		return out.addVersion(row, put(in.User(), in.Seq()), in.Value())
+	}
+	for ; in.Valid() && err == nil; in.Next() {
+		if err = w.checkInterrupt(); err == nil {
+			err = copyRecord()
+		}
+	}
+	if err = errors.Join(err, in.Err(), in.Close()); err != nil {
+		return err
+	}
+	return w.finishRow(out, current)
+}
+
+// copyRowsAtT copies the version at T of each row of a stream.
+func (w *writer) copyRowsAtT(out *output, in *rocks.Stream) error {
+	var current []byte
+	return w.eachRecord(in, func() error {
+		row, _, ok := mvcc.SplitKey(in.User())
+		if !ok || bytes.Equal(row, current) {
+			return nil
+		}
+		current = append(current[:0], row...)
+		return w.finishRow(out, current)
+	})
 }
 
 // copySchemas copies TiDB's schema at T, in each keyspace.
@@ -268,7 +293,7 @@ func (w *writer) copySchemas(out *output) error {
 			if err != nil {
 				return err
 			}
-			if err := w.copyRows(out, in, true); err != nil {
+			if err := w.copyRowsAtT(out, in); err != nil {
 				return err
 			}
 		}
