@@ -468,3 +468,12 @@ func TestSeedsOfQuickRepairs(t *testing.T) {
 		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
 	}
 }
+
+func TestSeedsOfHiddenProofs(t *testing.T) {
+	for name, seed := range map[string]string{
+		"GC has deleted the only commit record of a deleted row": "14502171",
+		"the true value is in the log before an unapplied split": "14501254",
+	} {
+		t.Run(name, func(t *testing.T) { simulatePinned(t, seed) })
+	}
+}

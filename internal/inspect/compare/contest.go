@@ -88,7 +88,7 @@ func (t *regionDiff) weighLogs(b *keyVersions, majority string) (right string, c
 		answer, index := p.logged.answer(b)
 		i := slices.Index(b.replicas, p)
 		besideRow := i >= 0 && b.dispute.answers[i] == answer
-		justApplied := index > t.c.appliedOnDisk[p.id()]
+		justApplied := index > p.logged.appliedOnDisk
 		if answer == abstains || besideRow && justApplied && answer != majority {
 			continue
 		}
@@ -105,7 +105,7 @@ func (t *regionDiff) weighLogs(b *keyVersions, majority string) (right string, c
 	}
 	onDisk := 0
 	for i, p := range b.replicas {
-		if b.dispute.answers[i] == majority && t.c.appliedOnDisk[p.id()] >= majorityIndex {
+		if b.dispute.answers[i] == majority && p.logged.appliedOnDisk >= majorityIndex {
 			onDisk++
 		}
 	}

@@ -22,6 +22,8 @@ type loggedRows struct {
 	// currentFrom is the first index whose records no unknown entry may have changed. It is 0 if
 	// the log does not reach the index of the region.
 	currentFrom uint64
+	// appliedOnDisk is the last entry of the log that the store itself has applied.
+	appliedOnDisk uint64
 }
 
 // recordKey names a record of a row. ts is 0 for a lock, and for a raw pair of API V1.
@@ -45,18 +47,34 @@ func (c *comparison) readContested(ctx context.Context, g *group) (some bool, er
 	}
 	now := c.options.Rule().Now
 	for _, p := range g.replicas {
-		rows := loggedRows{records: map[recordKey]loggedRecord{}, currentFrom: 1}
-		last, err := p.readLog(ctx, p.Truncated+1, min(p.Index, g.index),
+		owner, until := p, min(p.Index, g.index)
+		if parent := p.findParent(); parent != nil {
+			owner, until = parent, parent.Index
+		}
+		rows := loggedRows{records: map[recordKey]loggedRecord{}, currentFrom: 1,
+			appliedOnDisk: c.appliedOnDisk[owner.id()]}
+		last, err := owner.readLog(ctx, owner.Truncated+1, until,
 			func(e raftstate.Entry) { rows.add(e, g.contested, now) })
 		if err != nil && !errs.Unreadable(err) {
 			return false, err
 		}
-		if last < g.index {
+		if last < g.index || owner != p {
 			rows.currentFrom = 0
 		}
 		p.logged, some = rows, some || len(rows.records) > 0
 	}
 	return some, nil
+}
+
+// findParent returns the replica whose unapplied split has created p; nil if there is none. The
+// store has no log of p yet.
+func (p *replica) findParent() *replica {
+	for i := range p.store.Replicas {
+		if r := &p.store.Replicas[i]; p.Parent != 0 && r.Region.ID == p.Parent {
+			return &replica{Replica: r, store: p.store}
+		}
+	}
+	return nil
 }
 
 // add takes the next entry. contested has the form of each wanted row, by its key in the log.
