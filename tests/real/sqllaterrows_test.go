@@ -22,6 +22,7 @@ enabled = true
 [rocksdb.defaultcf.titan]
 min-blob-size = "256B"
 discardable-ratio = 0.1
+min-gc-batch-size = "1KiB"
 `
 
 func TestSQLLaterRowsWithTitan(t *testing.T) { saveRowsLater(t, eagerTitan) }
