@@ -36,7 +36,7 @@ func (m *Manifest) IsIntact(fs fsys.FS, dir string, want File) (bool, error) {
 		return true, nil
 	}
 	sameKeys := bytes.Equal(got.Smallest, want.Smallest) && bytes.Equal(got.Largest, want.Largest)
-	return got.Entries == want.Entries && sameKeys, nil
+	return want.allowsCount(got.Entries) && sameKeys, nil
 }
 
 // Name is the name of the blob file.

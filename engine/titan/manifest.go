@@ -33,6 +33,10 @@ type File struct {
 	V3        bool // tag 14, which releases before 7.5.5 and 8.4 do not know
 }
 
+// allowsCount tells whether the file can have so many records. Titan's GC notes 0 for each file
+// that it writes (tikv/titan src/blob_gc_job.cc InstallOutputBlobFiles).
+func (f File) allowsCount(n uint64) bool { return f.Entries == 0 || f.Entries == n }
+
 // MeanRecord estimates the mean size of the file's records after decompression. The MANIFEST has
 // only the stored size.
 func (f File) MeanRecord() int64 {

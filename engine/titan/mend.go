@@ -53,8 +53,8 @@ func (s *Store) describe(number uint64) (File, error) {
 		return File{}, errs.IO("stat", s.Path(number), err)
 	}
 	f := File{Number: number, Size: uint64(st.Size())}
-	// Walk looks the file up in the manifest, so list it there during this call. HasMeta is still
-	// false, so Walk expects no particular number of entries.
+	// Walk looks the file up in the manifest, so list it there during this call. Entries is still
+	// 0, so Walk expects no particular number of entries.
 	s.manifest.Files[number] = f
 	defer delete(s.manifest.Files, number)
 	err = s.Walk(number, func(_, _ int64, key, _ []byte) error {

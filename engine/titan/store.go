@@ -384,8 +384,8 @@ func (s *Store) walkOutside(number uint64, skipped []part, fn visitor) error {
 		}
 		off, count = next.end, count+n+next.records
 	}
-	// Compare the count if the MANIFEST has one. An aligned file may have lost records to holes.
-	if f := s.manifest.Files[number]; f.HasMeta && h.header.blockSize == 0 && count != f.Entries {
+	// An aligned file may have lost records to holes.
+	if f := s.manifest.Files[number]; h.header.blockSize == 0 && !f.allowsCount(count) {
 		return errs.Corruptf(h.path, 0, "blob file has %d records, %s says %d", count,
 			s.manifest.Path, f.Entries)
 	}

@@ -167,6 +167,22 @@ func TestEveryFlippedByteIsNoticed(t *testing.T) {
 	}
 }
 
+// Titan's GC notes no count for the files that it writes. Any other count must be right.
+func TestCountOfRecords(t *testing.T) {
+	s, mem := openFixture(t)
+	m := s.Manifest()
+	f := m.Files[8]
+	for count, want := range map[uint64]bool{0: true, f.Entries: true, f.Entries + 1: false} {
+		f.Entries = count
+		m.Files[8] = f
+		walkErr := s.Walk(8, func(_, _ int64, _, _ []byte) error { return nil })
+		isIntact, err := m.IsIntact(memfs.New(mem), fixtureDir, f)
+		if err != nil || isIntact != want || (walkErr == nil) != want {
+			t.Errorf("a count of %d: intact %t, %v; walk: %v", count, isIntact, err, walkErr)
+		}
+	}
+}
+
 func TestBlobFileGoneOrCut(t *testing.T) {
 	for name, damage := range map[string]func(fs fsys.FS, path string) error{
 		"gone": func(fs fsys.FS, path string) error { return fs.Remove(path) },
