@@ -1,9 +1,11 @@
 package scan
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"slices"
+	"sort"
 	"sync"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -29,6 +31,12 @@ func (v *Version) Commits() bool { return v.Type != mvcc.WriteRollback }
 // reads the write-ahead logs, and only those SSTs whose properties allow such a timestamp. It skips
 // what cannot be read.
 func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
+	return s.eachVersionNear([]keyrange.Span{{}}, after, until, fn)
+}
+
+// eachVersionNear is EachVersion without the records of the SSTs outside of some sorted spans.
+func (s *Store) eachVersionNear(spans []keyrange.Span, after, until mvcc.TS,
+	fn func(*Version)) error {
 	inRange := func(v *Version) {
 		if v.TS > after && v.TS <= until {
 			fn(v)
@@ -42,17 +50,33 @@ func (s *Store) EachVersion(after, until mvcc.TS, fn func(*Version)) error {
 	if bounds == nil {
 		return err
 	}
-	allKeys := []keyrange.Span{{}}
 	for _, f := range s.DB.CF(CFWrite).Files() {
 		if b := bounds.Of(f.Number); b.Trust && (b.Max <= after || b.Min > until) {
 			continue
 		}
-		err := s.EachVersionIn(f, allKeys, func(_ int, v *Version) { inRange(v) })
+		near := spansNear(spans, f)
+		if len(near) == 0 {
+			continue
+		}
+		err := s.EachVersionIn(f, near, func(_ int, v *Version) { inRange(v) })
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// spansNear returns those of some sorted spans in which an SST can have records.
+func spansNear(spans []keyrange.Span, f rocks.LevelFile) []keyrange.Span {
+	first := sort.Search(len(spans), func(i int) bool {
+		_, upper := Bounds(spans[i])
+		return bytes.Compare(upper, f.Smallest.User) > 0
+	})
+	spans = spans[first:]
+	return spans[:sort.Search(len(spans), func(i int) bool {
+		lower, _ := Bounds(spans[i])
+		return bytes.Compare(lower, f.Largest.User) > 0
+	})]
 }
 
 // EachLoggedVersion calls fn for the write records in the write-ahead logs.

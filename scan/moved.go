@@ -105,14 +105,25 @@ func (s *Store) forgetChanged(before *movedRecords, oldDB *rocks.DB) {
 	sums.forget(changedRows{old: after.unsure.Spans()})
 }
 
-// HashRewound hashes the records that a rewind to t deletes: the locks, and the commits after t.
-// The result has the live replicas with such records, by region id. It reads no SST of older
-// versions.
-func (s *Store) HashRewound(t mvcc.TS) (map[uint64]uint64, error) {
+// HashRewound hashes the records that a rewind to t deletes: all locks, and the commits after t of
+// the sorted regions withCommits. The result has the live replicas with such records, by region id.
+// It reads no SST of older versions.
+func (s *Store) HashRewound(t mvcc.TS, withCommits []uint64) (map[uint64]uint64, error) {
 	m := newMovedRecords(s.RegionFinder(), anyRecord)
 	m.addLocks(s.DB)
-	err := s.EachVersion(t, mvcc.MaxTS, func(v *Version) {
-		if v.Commits() { // one store may have compacted a deleted rollback away
+	isWanted := func(id uint64) bool {
+		_, is := slices.BinarySearch(withCommits, id)
+		return is
+	}
+	var spans []keyrange.Span
+	for r := range m.regions.Regions() {
+		if region := &r.State.Region; isWanted(r.ID) {
+			spans = append(spans, keyrange.Span{Start: region.StartKey, End: region.EndKey})
+		}
+	}
+	err := s.eachVersionNear(keyrange.Union(spans), t, mvcc.MaxTS, func(v *Version) {
+		// One store may have compacted a deleted rollback away.
+		if v.Commits() && isWanted(m.regions.ID(v.Key)) {
 			m.add(CFWrite, v.Key, nil, uint64(v.TS))
 		}
 	})

@@ -71,6 +71,8 @@ type ClusterOptions struct {
 
 	// hasMetDamage is set by repeat when it turns Quick off.
 	hasMetDamage bool
+	// hashesAllFirst is set by confirmUncompared.
+	hashesAllFirst bool
 	// expectsNoRewind is set if an attempt that has read strictly has found no need for a rewind.
 	expectsNoRewind bool
 	// reports is set for `plan`, which reaches no store. It has all reports and answers.

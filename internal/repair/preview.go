@@ -37,6 +37,9 @@ func (d *driver) preview(ctx context.Context, runOptions *Options) error {
 	if d.plan.ToTS == 0 {
 		return nil
 	}
+	if err := d.confirmUncompared(); err != nil {
+		return err
+	}
 	if err := d.countDataLoss(ctx); err != nil {
 		return err
 	}

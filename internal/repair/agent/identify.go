@@ -57,11 +57,17 @@ func (a *agent) regions(context.Context, rpc.Empty) (live []raftstate.Region, _ 
 	return live, nil
 }
 
-// HashRewound returns, by region id, a hash of the records that a rewind to a time deletes.
+// Rewound has the arguments of scan.Store.HashRewound.
+type Rewound struct {
+	T           mvcc.TS
+	WithCommits []uint64
+}
+
+// HashRewound returns, by region id, a hash of the records that a rewind deletes.
 var HashRewound = rpc.New("store/hash-rewound", (*agent).hashRewound)
 
-func (a *agent) hashRewound(_ context.Context, t mvcc.TS) (map[uint64]uint64, error) {
-	hashes, err := a.opened.HashRewound(t)
+func (a *agent) hashRewound(_ context.Context, r Rewound) (map[uint64]uint64, error) {
+	hashes, err := a.opened.HashRewound(r.T, r.WithCommits)
 	return hashes, a.explainStop(err)
 }
 

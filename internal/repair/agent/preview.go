@@ -30,6 +30,8 @@ type Preview struct {
 	// DeletedCommits also has the versions in unapplied entries and behind locks. It is nil if the
 	// driver counts these for all stores together.
 	DeletedCommits *deletedrows.Count `json:"Price,omitempty"`
+	// CommitHashes is that of rewrite.Effect.
+	CommitHashes map[uint64]uint64 `json:",omitempty"`
 	// Unreadable are the rows whose values at T cannot be read, by region.
 	Unreadable rewrite.LostValues
 	// RewoundBefore is nil unless an earlier rewind has deleted versions that were visible at T.
@@ -85,7 +87,8 @@ func (sc *storeChange) fillPreview(ctx context.Context, o *Options, t mvcc.TS) e
 	r := sc.describeRewind(t, newest)
 	r.FilesKept = est.FilesLive
 	p := &Preview{Rewind: r, All: effect.Tally, Served: effect.Served,
-		Unreadable: effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
+		CommitHashes: effect.CommitHashes,
+		Unreadable:   effect.Unreadable, Locks: effect.Locks.Lines, FilesLive: est.FilesLive,
 		FilesToRewrite: est.FilesToRewrite, PartialCommits: effect.Locks.PartialCommits,
 		SpaceNeeded: est.Space + change.Raft.Bytes() + sc.kept.NewBytes, SpaceFree: -1,
 		SpaceHeld: sc.kept.HeldBytes, RowBytes: effect.RowFileBytes() + sc.entryBytes}

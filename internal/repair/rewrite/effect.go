@@ -14,6 +14,9 @@ type Effect struct {
 	Tally        // of all keys of the store
 	Served Tally // of the keys in Options.Served
 
+	// CommitHashes adds up the hashes of the deleted commit records, by region id. Only a pass with
+	// Options.Quick fills it.
+	CommitHashes map[uint64]uint64
 	// ExistedAt tells whether a reader at t finds a row, so that counting the loss need not read
 	// the old SSTs again. row is its database key without a timestamp, and must have a write record
 	// that the rewind deletes. It knows nothing at another time than T, or with too many new rows.
@@ -50,7 +53,7 @@ type Effect struct {
 // NewEffect returns an effect that changes nothing.
 func NewEffect() *Effect {
 	return &Effect{changed: map[uint64]uint64{}, gcFenced: map[uint64]bool{}, Locks: &LockEdit{},
-		rows:      newChangedRows(nil),
+		rows: newChangedRows(nil), CommitHashes: map[uint64]uint64{},
 		ExistedAt: func(mvcc.TS, []byte) (bool, bool) { return false, false }}
 }
 
@@ -74,6 +77,9 @@ func (e *Effect) merge(o *Effect) {
 		e.changed[number] += n
 	}
 	maps.Copy(e.gcFenced, o.gcFenced)
+	for region, hash := range o.CommitHashes {
+		e.CommitHashes[region] += hash
+	}
 	e.rows.merge(o.rows)
 	e.absent = append(e.absent, o.absent...)
 	e.logChanged = e.logChanged || o.logChanged

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -103,6 +104,7 @@ type Rewriter struct {
 	finishedBytes atomic.Int64 // bytes of new records in memory, of finished shards
 	absentRoom    atomic.Int64 // the memory that is left for Effect.ExistedAt
 	rowFiles      []RowFile
+	regions       func() scan.RegionFinder
 }
 
 // KeepAll returns a Rewriter that keeps all records of the SSTs. It only adds new ones.
@@ -116,7 +118,8 @@ func New(ctx context.Context, s *scan.Store, o Options) (*Rewriter, error) {
 	w := &Rewriter{store: s, options: o, candidates: map[uint64]bool{},
 		rawCandidates:    map[uint64]bool{},
 		withStaleTSProps: true,
-		titan:            s.Titan != nil, spill: s.Spill(), rowFiles: listRowFiles(s)}
+		titan:            s.Titan != nil, spill: s.Spill(), rowFiles: listRowFiles(s),
+		regions: sync.OnceValue(s.RegionFinder)}
 	w.rawV2 = s.HasRawV2()
 	sample, err := w.findCandidates(scan.CFWrite, w.candidates)
 	if err != nil {

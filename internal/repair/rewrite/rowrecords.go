@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 
+	"github.com/zeebo/xxh3"
+
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/keyrange"
@@ -187,6 +189,9 @@ func (r *shardReader) handleRemovedRecord(key, value []byte) error {
 	if r.rowTable == nil {
 		r.rowCounter = r.tallies.of(r.row)
 		r.rowTable = r.rowCounter.table(r.names.of(r.row))
+	}
+	if r.rewriter.options.Quick && write.Type != mvcc.WriteRollback {
+		r.effect.CommitHashes[r.rewriter.regions().ID(key)] += xxh3.Hash(key)
 	}
 	t, ts := r.rowCounter, mvcc.KeyTS(key)
 	if !r.rewind.Before.Ended {
