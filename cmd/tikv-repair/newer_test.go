@@ -479,6 +479,6 @@ func TestCheckForPromisesNothingAboutAnUnknownLine(t *testing.T) {
 	w := withFixture(t, "v857-power3")
 	w.run(1, "check --for 10.0.0 /store0", "does not know TiKV 10.0.0", "!will open",
 		"!start the cluster")
-	w.run(0, "check --for 8.5.8 /store0", "newer-release", "will open")
-	w.run(0, "check --for 8.5.7 /store0", "!newer-release", "will open")
+	w.run(0, "check --for 8.5.9 /store0", "newer-release", "will open")
+	w.run(0, "check --for 8.5.8 /store0", "!newer-release", "will open")
 }

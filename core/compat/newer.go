@@ -12,7 +12,7 @@ import (
 // is not, or if name is no release number. source says who has that release.
 //
 // The rules cover the releases up to lts, and those of the line of newest up to newest. For
-// example, if lts is 8.5.7, then 8.1.2 is known, 8.5.8 is a newer patch, and 8.6.0 is of a newer
+// example, if lts is 8.5.8, then 8.1.2 is known, 8.5.9 is a newer patch, and 8.6.0 is of a newer
 // line.
 func CheckKnown(name, source string) *problem.NewerRelease {
 	// A build of the main branch calls itself "9.0.0-beta.2.pre" before that release.

@@ -16,9 +16,9 @@ func TestNewerReleases(t *testing.T) {
 	}
 	for name, want := range map[string]problem.Severity{
 		"": known, "nightly": known, "4.0.16": known, "5.4.0": known, "7.5.99": known,
-		"8.5.7": known, "v8.5.7-20260424-74347d1": known, "9.0.0-alpha": known,
+		"8.5.8": known, "v8.5.8-20260424-74347d1": known, "9.0.0-alpha": known,
 		"9.0.0-beta.2": known, "9.0.0-beta.2.pre": known,
-		"8.5.8": problem.Warning, "9.0.0-beta.3": problem.Warning, "9.0.1": problem.Warning,
+		"8.5.9": problem.Warning, "9.0.0-beta.3": problem.Warning, "9.0.1": problem.Warning,
 		"8.6.0": problem.Error, "9.1.0-alpha": problem.Error, "9.9.9": problem.Error,
 		"10.0.0": problem.Error, "26.3.0": problem.Error,
 	} {

@@ -17,7 +17,7 @@ type Version string
 const (
 	oldest Version = "v5.4.0"
 	newest Version = "v9.0.0-beta.2"
-	lts    Version = "v8.5.7"
+	lts    Version = "v8.5.8"
 )
 
 // buildSuffix matches the date and the commit in "8.5.6-20260424-74347d1", a later build of 8.5.6.
