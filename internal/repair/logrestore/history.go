@@ -171,7 +171,8 @@ func (h *history) cutSourceLogs(ids ...uint64) {
 		h.sources[id] = nil
 		if target := h.mergeOf(id); target != nil && h.err == nil {
 			log, err := h.findSourceLog(id, target)
-			if h.err = errs.IgnoreUnreadable(err); err == nil {
+			h.err = errs.IgnoreUnreadable(err)
+			if err == nil {
 				cutters = append(cutters, &cutter{region: id, source: log})
 			}
 		}
