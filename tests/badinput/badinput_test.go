@@ -250,6 +250,7 @@ func typed(err error) bool {
 // judge says what kind of outcome it is; wrong ones have a second word.
 //
 //	refused   opening gives a typed error
+//	healed    the same, but the reset mends the file, and ends with the records of a sound store
 //	noticed   it opens, and the reset says what is wrong and writes nothing
 //	torn      it looks like a file whose last record was being written when the process was killed: RocksDB and raft-engine drop that
 //	          record, and so does the tool, which knows it
@@ -270,10 +271,13 @@ func (l *lab) judge(o outcome, mayBeShorter bool) (kind, wrong string) {
 		return "", fmt.Sprintf("no word about what to do next: %v", o.reset)
 	}
 	if o.open != nil {
-		if o.reset == nil {
-			return "", fmt.Sprintf("reading refuses (%v), the reset does not", o.open)
+		if o.reset != nil {
+			return "refused", ""
 		}
-		return "refused", ""
+		if o.all != l.good.all {
+			return "", fmt.Sprintf("reading refuses (%v), and the reset has other data", o.open)
+		}
+		return "healed", ""
 	}
 	g := l.good
 	readsSame := o.walk == g.walk && o.walkErr == nil && o.rows == g.rows && o.dumpErr == nil
