@@ -183,7 +183,7 @@ func TestDamageTakesACounterBack(t *testing.T) {
 }
 
 func TestCompleteSchemaCostsNothing(t *testing.T) {
-	out := tool(t, fixtures.Dir(t, "tidb-tables"), 0, "reset", "--to-ts", "471397455505915905",
+	out := tool(t, fixtures.Dir(t, "tidb-tables"), 0, "recover", "--to-ts", "471397455505915905",
 		"--safe-point", "1", "--yes", "data")
 	if !verified(out) || strings.Contains(out, "Before applications") {
 		t.Error("a doubt about counters, although the schema is complete")
