@@ -36,7 +36,7 @@ var valuesDestroyed = newExcuse("values-destroyed",
 	"without the schema, a row that GC has left without its value looks damaged")
 
 var rowsCollected = newExcuse("rows-collected",
-	"T is below the safe point, and GC has taken a version or a value that a reader at T needs")
+	"T is below the safe point, and the full repair, too, finds that GC has taken rows of T")
 
 // twin returns another operator, who has a copy of the cluster as the outage has left it.
 func (p *person) twin() *person {
@@ -68,6 +68,14 @@ func (l *life) isCollectedAt(t mvcc.TS) bool {
 		x := l.history.at(row, t)
 		return x.exists() && x.commit < l.history.at(row, l.safePoint).commit
 	})
+}
+
+// metDamage tells whether a repair had to accept unreadable rows, or has deleted a replica.
+func (v *verdict) metDamage() bool {
+	return slices.Contains(v.forced, "unreadable-rows") ||
+		slices.ContainsFunc(v.repairs, func(r doneRepair) bool {
+			return deletesReplica.MatchString(r.statement())
+		})
 }
 
 // workQuickly plays both operators, and judges the quick one.
@@ -102,7 +110,7 @@ func (p *person) workQuickly() ending {
 	hasReadAll := strings.Contains(p.story.String(), "reading all files")
 	if (isNamed || hasReadAll) && p.undamaged() &&
 		!p.excuses(valuesDestroyed, p.life.age.halfDestroyed && p.life.dropped != 0) &&
-		!p.excuses(rowsCollected, p.life.isCollectedAt(full.rewoundTo())) {
+		!p.excuses(rowsCollected, p.life.isCollectedAt(full.rewoundTo()) && ofFull.metDamage()) {
 		p.find(falseAlarm, "without a fault, --quick reads all (%t), or a deferred check fails (%t)",
 			hasReadAll, isNamed)
 	}
@@ -120,9 +128,10 @@ func (p *person) workQuickly() ending {
 }
 
 var (
-	deferredCheck = regexp.MustCompile(`(?m)^ +\$ tikv-repair ((?:check --checksums|compare) .*)`)
-	unreadRows    = regexp.MustCompile(`(?i)old data was not read|to also compare the rows`)
-	plainCheck    = regexp.MustCompile(`tikv-repair (check /.*)`)
+	deferredCheck  = regexp.MustCompile(`(?m)^ +\$ tikv-repair ((?:check --checksums|compare) .*)`)
+	unreadRows     = regexp.MustCompile(`(?i)old data was not read|to also compare the rows`)
+	deletesReplica = regexp.MustCompile(`"kind": ?"tombstone"`)
+	plainCheck     = regexp.MustCompile(`tikv-repair (check /.*)`)
 )
 
 // runDeferredChecks pastes the commands that read the old rows. It returns true if one finds
