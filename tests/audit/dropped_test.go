@@ -300,7 +300,7 @@ func TestDroppedWithoutSafePoint(t *testing.T) {
 	d.define(after(goneAt, time.Minute), false)
 	d.destroy(d.index)
 	d.goOn()
-	out := tool(t, d.dir, 0, "reset", "--yes", "--to-ts", goneAt.String(),
+	out := tool(t, d.dir, 0, "recover", "--yes", "--to-ts", goneAt.String(),
 		"--force=unknown-safe-point", ".")
 	if verified(out) || !strings.Contains(out, "test.gone (index 1): rows of any age; GC has") {
 		t.Error("verified, or the index is not named")
