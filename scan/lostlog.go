@@ -222,8 +222,8 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 		there := p.Valid()
 		return !there, p.Close()
 	}
-	errFound := errors.New("found") // ends the search at the first proof
-	ignoreDamage := func(error) {}
+	errFound := errors.New("found") // ends the search in a region at the first proof
+	var readers raftlog.Lane
 	err = s.EachRegion(func(r Region) error {
 		if !r.Live() || r.Apply == nil || r.State.State != raftstate.Normal {
 			return nil
@@ -231,8 +231,9 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 		if own, _ := r.State.Region.PeerOn(s.Ident.StoreID); own.IsWitness {
 			return nil
 		}
-		return raftlog.Readable(raft, r.ID, r.Apply.TruncatedState.Index+1, r.Apply.AppliedIndex+1,
-			ignoreDamage, func(e raftstate.Entry) error {
+		readers = append(readers, &raftlog.Reader{Region: r.ID, SkipsDamage: true,
+			From: r.Apply.TruncatedState.Index + 1, To: r.Apply.AppliedIndex + 1,
+			Visit: func(e raftstate.Entry) error {
 				cmd, err := raftstate.Decode(e)
 				if err != nil {
 					return nil
@@ -241,23 +242,31 @@ func (s *Store) findEntryWithoutRow(raft raftlog.Store) (why string, err error) 
 					return nil // TiKV may have refused the command
 				}
 				for _, q := range cmd.Requests {
-					lacks, err := missing(r, q)
-					if err != nil {
+					if lacks, err := missing(r, q); err != nil {
 						return err
-					}
-					if lacks {
-						why = fmt.Sprintf("region %d has applied log entry %d, whose rows are in "+
-							"no file", r.ID, e.Index)
+					} else if lacks {
 						return errFound
 					}
 				}
 				return nil
-			})
+			}})
+		return nil
 	})
-	if errors.Is(err, errFound) {
-		err = nil
+	if err != nil {
+		return "", err
 	}
-	return why, err
+	if err := raftlog.Sweep(s.FS, raft, 1, []raftlog.Lane{readers}); err != nil {
+		return "", err
+	}
+	for _, r := range readers {
+		if errors.Is(r.Err, errFound) {
+			return fmt.Sprintf("region %d has applied log entry %d, whose rows are in no file",
+				r.Region, r.From-1), nil
+		} else if r.Err != nil {
+			return "", r.Err
+		}
+	}
+	return "", nil
 }
 
 // withRaft calls fn with the raft store, which it opens if the caller has left it out. If the raft

@@ -15,8 +15,8 @@ import (
 // Memo lets an Open reuse the raft-engine state that an earlier Open of the same store has read,
 // while the files stay the same. The zero value is empty.
 type Memo struct {
-	// raft is the engine that openRaft has opened last.
-	raft *raftlog.Engine
+	// raft is of the engine that openRaft has opened last.
+	raft *intactLogs
 }
 
 // openRaft opens the raft store: raft-engine, or a raft RocksDB. Options.NoRaft skips that, except
@@ -26,7 +26,7 @@ func (s *Store) openRaft() error {
 	if s.Raft != nil || !needed {
 		return nil
 	}
-	s.intactLogs = new(longLogs)
+	s.intactLogs = new(intactLogs)
 	if s.Layout.Raft == engine.RaftEngine {
 		return s.openRaftEngine()
 	}
@@ -39,13 +39,16 @@ func (s *Store) openRaftEngine() error {
 	if err != nil {
 		return err
 	}
-	// Before is an engine that has read these directories earlier, or nil. If files were only added
-	// since, Open reads only the new ones. Reopen provides such an engine in s.raftBefore.
 	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.options.SkipDamage,
-		Before: s.raftBefore, Threads: s.logThreads(), OnDamage: s.options.OnDamage}
-	memo := s.options.Memo
+		Threads: s.logThreads(), OnDamage: s.options.OnDamage}
+	// An engine may have read these directories earlier. If files were only added since, Open reads
+	// only the new ones.
+	before, memo := s.raftBefore, s.options.Memo
 	if memo != nil {
-		o.Before = memo.raft
+		before = memo.raft
+	}
+	if before != nil {
+		o.Before = before.engine
 	}
 	if s.options.History {
 		// A repair may need entries that TiKV has compacted, and that are still in the files. Their
@@ -56,9 +59,12 @@ func (s *Store) openRaftEngine() error {
 	if err != nil {
 		return err // s.Raft is an interface: with a nil *Engine in it, it would not be nil
 	}
-	s.Raft, s.RaftReport = e, rep
+	s.Raft, s.RaftReport, s.intactLogs.engine = e, rep, e
+	if o.Before != nil {
+		s.intactLogs.inherit(before)
+	}
 	if memo != nil {
-		memo.raft = e
+		memo.raft = s.intactLogs
 	}
 	return nil
 }

@@ -87,8 +87,7 @@ type Options struct {
 	LookIn []string
 	// History keeps the positions of compacted log entries, for a repair that may need them.
 	History bool
-	// Memo passes what one Open has read on to the next Open of the same store. With it, the store
-	// also keeps some raft log entries in memory. It may be nil.
+	// Memo passes what one Open has read on to the next Open of the same store. It may be nil.
 	Memo *Memo
 	// Held may have the store open already, for a reader. It may be nil.
 	Held *Held
@@ -179,8 +178,8 @@ type Store struct {
 	bounds       map[string]*TimeBounds
 	newestLogged map[string]newestLogged
 
-	// intactLogs has the results of ReadLongLogs. It is nil until Raft is opened.
-	intactLogs *longLogs
+	// intactLogs has the results of ReadLogs. It is nil until Raft is opened.
+	intactLogs *intactLogs
 	// txnChunks has the spilled chunks of the default column family that have no bare key.
 	txnChunks sync.Map
 
@@ -198,7 +197,7 @@ type Store struct {
 	// dbBefore and raftBefore are set only during Reopen. They are the closed databases, whose
 	// state the new ones can reuse.
 	dbBefore   *rocks.DB
-	raftBefore *raftlog.Engine
+	raftBefore *intactLogs
 	locks      *fsys.Held
 	frozen     *fsys.Frozen // the files of a running store
 	options    Options
@@ -382,7 +381,7 @@ func (s *Store) Reopen(replaced ...uint64) error {
 		return err
 	}
 	s.dbBefore = s.DB
-	s.raftBefore, _ = s.Raft.(*raftlog.Engine)
+	s.raftBefore = s.intactLogs
 	defer func() { s.dbBefore, s.raftBefore = nil, nil }()
 	s.DB, s.Raft, s.RaftDB, s.Titan = nil, nil, nil, nil
 	// Expect as many regions as before. Growing step by step would take twice their memory.

@@ -34,6 +34,7 @@ type Engine struct {
 	// region's entries are asked for several times in a row.
 	idle   []*blockCursor
 	idleMu sync.Mutex
+	terms  knownTerms
 
 	// spill is raft-engine's second directory (spill-dir), or "".
 	dir, spill string
@@ -47,6 +48,8 @@ type Engine struct {
 	byQueue map[uint64]groupByQueue
 	// requestedMode is Options.Mode, or its default.
 	requestedMode Mode
+	// isResumed is set if the replay began with the state of Options.Before.
+	isResumed bool
 	past          *historyBuilder // nil unless Options.History has kept it
 }
 
@@ -169,6 +172,18 @@ func (e *Engine) Bounds(region uint64) (first, last uint64, ok bool, err error) 
 	return g.first, g.last(), true, nil
 }
 
+// position returns where an entry is, if it exists. e may be nil.
+func (e *Engine) position(region, index uint64) (pos, bool) {
+	if e == nil {
+		return pos{}, false
+	}
+	g := e.groups[region]
+	if g == nil || index < g.first || index-g.first >= uint64(len(g.entries)) {
+		return pos{}, false
+	}
+	return g.entries[index-g.first], true
+}
+
 // AfterDamage tells whether an entry is known to be written after all batches that the append queue
 // has lost. Then these batches had no later entry of the region. For example, if only file 7 is
 // damaged, it is true for an entry in file 8, and false for one in file 6 or 7.
@@ -176,12 +191,10 @@ func (e *Engine) Bounds(region uint64) (first, last uint64, ok bool, err error) 
 // It is false if the entry does not exist, or is in the rewrite queue, whose files do not show when
 // it was written. It is also false if the file numbers have a hole (Report.Ignored).
 func (e *Engine) AfterDamage(region, index uint64) bool {
-	g := e.groups[region]
-	if g == nil || index < g.first || index-g.first >= uint64(len(g.entries)) ||
-		len(e.report.Ignored) > 0 {
+	position, exists := e.position(region, index)
+	if !exists || len(e.report.Ignored) > 0 {
 		return false
 	}
-	position := g.entries[index-g.first]
 	file := e.files[e.blocks[position.block].file]
 	if file.queue != Append {
 		return false

@@ -51,7 +51,7 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 		}
 	}
 	r.mode, r.files = before.mode, known
-	r.blocks = slices.Clip(before.blocks)
+	r.blocks, r.terms.byEntry, r.isResumed = slices.Clip(before.blocks), before.terms.clone(), true
 	r.report.Files, r.report.DroppedAtomic = reports, before.report.DroppedAtomic
 	// Copy the state of each raft group. The replay keeps the append queue and the rewrite queue
 	// apart, but before.groups has them merged. byQueue still has both parts of each group with
@@ -69,6 +69,14 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 		r.past = before.past.withEngine(r.Engine)
 	}
 	return true, nil
+}
+
+// KeepsLog tells whether the entries of a region are the same bytes of the same files as in before,
+// which was the Options.Before of e.
+func (e *Engine) KeepsLog(before *Engine, region uint64) bool {
+	now, old := e.groups[region], before.groups[region]
+	return e.isResumed && now != nil && old != nil && now.first == old.first &&
+		slices.Equal(now.entries, old.entries)
 }
 
 // endsAtValid tells whether a file has lost the bytes after its last good batch, and nothing else.

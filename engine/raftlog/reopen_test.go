@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
@@ -43,6 +44,7 @@ func TestOpenGoesOn(t *testing.T) {
 		d.write(FileName(Append, 2), append(last, make([]byte, 50*rng.Intn(2))...))
 		before, _, _ := d.counted(t, Options{})
 		was := dump(t, before)
+		oldEntries, _ := sweepAll(t, before, false)
 		if st, _ := d.fs.Stat("/re/" + FileName(Append, 2)); st.Size() > int64(len(last)) {
 			d.write(FileName(Append, 2), last)
 		}
@@ -57,6 +59,18 @@ func TestOpenGoesOn(t *testing.T) {
 			!reflect.DeepEqual(got.appendFirst, want.appendFirst) {
 			t.Fatalf("round %d:\ngot\n%s%+v\nwant\n%s%+v", round, dump(t, got), gotReport, m,
 				wantReport)
+		}
+		newEntries, _ := sweepAll(t, want, false)
+		for id, entries := range newEntries {
+			if got.KeepsLog(before, id) && !slices.Equal(entries, oldEntries[id]) ||
+				want.KeepsLog(before, id) {
+				t.Fatalf("round %d: the log of region %d is taken for unchanged", round, id)
+			}
+			_, last, _, _ := want.Bounds(id)
+			known, _ := (&Terms{Store: got, Region: id}).Term(last)
+			if term, _ := (&Terms{Store: want, Region: id}).Term(last); known != term {
+				t.Fatalf("round %d: region %d ends with term %d, not %d", round, id, known, term)
+			}
 		}
 		if now := dump(t, before); now != was {
 			t.Fatalf("round %d: the earlier view was\n%sand is\n%s", round, was, now)

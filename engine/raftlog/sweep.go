@@ -18,6 +18,7 @@ import (
 // Reader takes a part of one region's log in a Sweep.
 type Reader struct {
 	// The entries are those in [From, To) that exist: of Run, or of the live log if Run is nil.
+	// From advances: if Visit has failed, it is the index after that entry.
 	Region, From, To uint64
 	Run              *Run
 	// Visit gets them in the order of their indexes, as the function of Store.Entries does.
@@ -92,17 +93,16 @@ func (r *Reader) readAlone(s Store) {
 		r.From, r.Err = e.Index+1, r.Visit(e)
 		return r.Err
 	}
-	for ; r.From < r.To && r.Err == nil; r.From++ { // skips the entry that cannot be read
+	for ; r.From < r.To; r.From++ { // skips the entry that cannot be read
 		var err error
 		if r.Run != nil {
 			err = r.Run.Entries(r.From, r.To, visit)
 		} else {
 			err = s.Entries(r.Region, r.From, r.To, visit)
 		}
-		if err == nil {
-			return
-		} else if !r.skips(err) {
+		if err == nil || r.Err != nil || !r.skips(err) {
 			r.Err = err
+			return
 		}
 	}
 }
@@ -198,6 +198,9 @@ func (e *Engine) advance(r *Reader, s stretch) {
 		}
 		r.From, r.left = r.From+1, r.left[1:]
 		if err == nil {
+			if len(r.left) == 0 {
+				e.terms.put(p, entry.Term)
+			}
 			r.Err = r.Visit(entry)
 		} else if !r.skips(err) {
 			r.Err = err

@@ -79,6 +79,11 @@ func TestSweepReadsSharedBlocksOnce(t *testing.T) {
 	e, _, reads := newDir().write(FileName(Append, 1), file).counted(t, Options{})
 	before := reads.Of(".raftlog")
 	got, _ := sweepAll(t, e, true)
+	for region := range got {
+		if term, _ := (&Terms{Store: e, Region: region}).Term(entries); term != 6 {
+			t.Errorf("region %d ends with term %d", region, term)
+		}
+	}
 	if n := reads.Of(".raftlog") - before; n > int64(len(file)) || len(got[regions]) != entries-1 {
 		t.Errorf("%d of %d bytes were read, for %d entries", n, len(file), len(got[regions]))
 	}

@@ -67,17 +67,17 @@ func TestRepairReadsOnce(t *testing.T) {
 		// The examination reads the replica again, because one of its files was rewritten. A store
 		// that restores records from its raft logs reads them three more times.
 		{"new rows", cuts(flip("/store1/db/000024.sst", .4)),
-			map[string]float64{"values": 1.5, "raft logs": 3.4}},
-		{"locks", cuts(flip("/store1/db/000027.sst", .1)), map[string]float64{"raft logs": 3.4}},
+			map[string]float64{"values": 1.5, "raft logs": 3.1}},
+		{"locks", cuts(flip("/store1/db/000027.sst", .1)), map[string]float64{"raft logs": 3.1}},
 		{"region records", cuts(flip("/store1/db/000033.sst", .3)),
 			map[string]float64{"values": 1.85}},
 		// The damage is in the oldest log, and the records after it are kept. The region of
 		// the old rows is in doubt, so its replicas are summed up.
 		{"one write-ahead log", cuts(wal(1)),
-			map[string]float64{"WALs": 1.35, "values": 2.5, "raft logs": 3.1}},
+			map[string]float64{"WALs": 1.35, "values": 2.5, "raft logs": 2.75}},
 		// All replicas are damaged and differ, so they vote on each row.
 		{"all write-ahead logs", cuts(wal(0), wal(1), wal(2)),
-			map[string]float64{"WALs": 2, "values": 4.15, "raft logs": 5.9}},
+			map[string]float64{"WALs": 2, "values": 4.15, "raft logs": 5.4}},
 		{"a raft log", cuts(zeroed("/store1/raft-engine/0000000000000001.raftlog", 3000)), nil},
 		{"a MANIFEST", cuts(func(t testing.TB, mem *vfs.MemFS) {
 			for _, name := range listed(t, mem, "/store0/db", "MANIFEST-") {

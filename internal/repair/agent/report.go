@@ -20,7 +20,7 @@ func (a *agent) writeReport(ctx context.Context, o collect.Options, out io.Write
 	return rpc.Empty{}, a.explainStop(a.explainUnreadable(a.opened.writeReport(ctx, out, o)))
 }
 
-// summarizeLogs lets one pass over the long raft logs serve both the search for damage and the
+// summarizeLogs lets one pass over the raft logs serve both the search for damage and the
 // report. It leaves out a store that shows damage: healing may change its logs.
 func (a *agent) summarizeLogs() error {
 	s := a.opened

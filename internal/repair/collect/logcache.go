@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// LogCache lets the reports of one store read the applied entries of a long raft log only once.
+// LogCache lets the reports of one store read the applied entries of a raft log only once.
 // Without it, each report reads them twice. Their summary depends on nothing but the log and the
 // records of the replica. Unapplied entries are read for each report.
 type LogCache struct {
@@ -31,7 +31,6 @@ func NewLogCache(memory int64) *LogCache {
 
 // appliedLog is the state of a grouper after the last applied entry.
 type appliedLog struct {
-	// It holds for this log, and for a replica with this descriptor and these indexes.
 	log     *scan.IntactLog
 	region  raftstate.Region
 	indexes [4]uint64
@@ -46,13 +45,18 @@ func indexesOf(p *report.PeerReport) [4]uint64 {
 	return [...]uint64{p.Truncated.Index, p.Applied, p.Commit, p.Last}
 }
 
+// holdsFor tells whether a, which may be nil, is the summary of this log and this replica.
+func (a *appliedLog) holdsFor(log *scan.IntactLog, p *report.PeerReport) bool {
+	return a != nil && a.log == log && a.indexes == indexesOf(p) && a.region.Equal(*p.Region)
+}
+
 // bytes is about the memory that the summary takes.
 func (a *appliedLog) bytes() int64 {
 	const perGroup, perTable, other = 320, 512, 1024
 	return a.txns.Bytes() + int64(len(a.groups)*perGroup+len(a.activity.tables)*perTable+other)
 }
 
-// Fill summarizes the long logs of a store that the cache lacks. In the same pass, the store learns
+// Fill summarizes the logs of a store that the cache lacks. In the same pass, the store learns
 // their maxima and that they are intact, and some other readers are served. c may be nil.
 func (c *LogCache) Fill(s *scan.Store, others ...raftlog.Lane) error {
 	ph := progress.Begin(s.FS, "reading the raft logs")
@@ -62,15 +66,13 @@ func (c *LogCache) Fill(s *scan.Store, others ...raftlog.Lane) error {
 		reader := &collector{store: s}
 		// The report meets each error again.
 		_ = s.EachRegion(func(r scan.Region) error {
-			if c.regions[r.ID] == nil && whyNoData(r) == "" && s.HasLongLog(r.ID) {
-				if sum := c.beginSummary(reader, r); sum != nil {
-					all, others = append(all, sum), append(others, raftlog.Lane{&sum.reader})
-				}
+			if sum := c.beginSummary(reader, r); sum != nil {
+				all, others = append(all, sum), append(others, raftlog.Lane{&sum.reader})
 			}
 			return nil
 		})
 	}
-	if err := s.ReadLongLogs(others...); err != nil {
+	if err := s.ReadLogs(others...); err != nil {
 		return err
 	}
 	for _, sum := range all {
@@ -90,8 +92,12 @@ type summary struct {
 	charged int64 // bytes of LogCache.room
 }
 
-// beginSummary returns nil if the raft state cannot be read, or if the cache has no room.
+// beginSummary returns nil if the cache has the summary, or has no room for it, if there is no
+// applied entry, or if the raft state cannot be read. It frees an outdated summary.
 func (c *LogCache) beginSummary(reader *collector, r scan.Region) *summary {
+	if whyNoData(r) != "" {
+		return nil
+	}
 	p := &report.PeerReport{PeerRecords: &report.PeerRecords{Region: &r.State.Region}}
 	raft, _, err := reader.raftState(r.ID)
 	if err != nil {
@@ -99,6 +105,15 @@ func (c *LogCache) beginSummary(reader *collector, r scan.Region) *summary {
 	}
 	d := raftstate.Derive(raft, r.Apply)
 	p.Truncated, p.Applied, p.Commit, p.Last = d.Truncated, d.Applied, d.Commit, d.Last
+	if a := c.regions[r.ID]; a.holdsFor(reader.store.KnownLog(r.ID), p) {
+		return nil
+	} else if a != nil {
+		c.room.Add(a.bytes())
+		delete(c.regions, r.ID)
+	}
+	if min(p.Applied, p.Last) <= p.Truncated.Index {
+		return nil
+	}
 	s := &summary{appliedLog: &appliedLog{region: r.State.Region, indexes: indexesOf(p)}}
 	atOnce := func(step func() error) { _ = step() } // the steps change only s.txns
 	s.grouper = &grouper{collector: reader, region: r, peer: p, then: atOnce, txns: &s.txns,
@@ -141,8 +156,7 @@ func (g *grouper) skipCached() {
 		return
 	}
 	a := c.options.Logs.regions[g.region.ID]
-	if a == nil || a.log != c.store.KnownLog(g.region.ID) || a.indexes != indexesOf(g.peer) ||
-		!a.region.Equal(*g.peer.Region) {
+	if !a.holdsFor(c.store.KnownLog(g.region.ID), g.peer) {
 		return
 	}
 	// No later entry joins one of these groups: a group ends at the applied index.

@@ -175,9 +175,9 @@ func (c *CatchUp) applyCompacted(id uint64) error {
 		return nil
 	}
 	// Find the entry in the region's current log, and not in that of an earlier replica.
-	seg, err := c.liveSegment(id, compacted, raftstate.Derived{})
+	seg := c.liveSegment(id, compacted, raftstate.Derived{})
 	if seg == nil {
-		return err
+		return nil
 	}
 	x, err := c.findOrCreateReplica(id)
 	if x == nil || done(x) {
@@ -186,9 +186,8 @@ func (c *CatchUp) applyCompacted(id uint64) error {
 	if ok, err := c.advance(x, seg, compacted); !ok {
 		return err
 	}
-	x.truncated.Index = compacted
-	x.truncated.Term, err = seg.termAt(compacted)
-	return err
+	x.truncated.Index, x.truncated.Term = compacted, seg.termAt(compacted)
+	return nil
 }
 
 // finishMerge finishes the merge of a region whose raft state TiKV has deleted.
@@ -230,8 +229,8 @@ func (c *CatchUp) isCommitted(g *segment) (bool, error) {
 		return false, errs.IgnoreUnreadable(err)
 	}
 	if raft != nil {
-		live, err := c.liveSegment(g.region, g.last, raftstate.Derived{})
-		return live == g && (g.last <= raft.HardState.Commit || c.hasSplit(g)), err
+		live := c.liveSegment(g.region, g.last, raftstate.Derived{})
+		return live == g && (g.last <= raft.HardState.Commit || c.hasSplit(g)), nil
 	}
 	// target is the segment that ends with the CommitMerge. merged is the segment with the entry in
 	// the source's log, and must match g. A merge raises the version above that of its source.

@@ -32,6 +32,8 @@ type segment struct {
 	region, first, last uint64
 	version             uint64 // 0: no entry has a command
 	*regionLog
+	// terms has each term of the entries, ascending.
+	terms []termStart
 	// refused are the write commands that TiKV did not execute, ascending.
 	refused []uint64
 	// step is the split or merge command at last, if the segment ends with one.
@@ -39,6 +41,9 @@ type segment struct {
 	// before and after are the neighbours in the same log; nil at a hole and at its ends.
 	before, after *segment
 }
+
+// termStart is the first entry of a segment that has a term.
+type termStart struct{ first, term uint64 }
 
 // history has the segments of the logs in the files of a store. It reads the log of a region when
 // its segments are first asked for, and all logs once it has read a few.
@@ -218,12 +223,13 @@ func segmentAt(list []*segment, index uint64) *segment {
 }
 
 // termAt returns the term of an entry of the segment.
-func (g *segment) termAt(index uint64) (term uint64, err error) {
-	err = g.read(index, index+1, func(e raftstate.Entry) error {
-		term = e.Term
-		return nil
-	})
-	return term, err
+func (g *segment) termAt(index uint64) (term uint64) {
+	for _, t := range g.terms {
+		if t.first <= index {
+			term = t.term
+		}
+	}
+	return term
 }
 
 // cutter cuts a log into segments. It has no descriptor of the region, and learns the epoch from
@@ -269,6 +275,9 @@ func (c *cutter) add(e raftstate.Entry) {
 	}
 	g := c.open
 	g.last, g.version = e.Index, max(g.version, epoch.Version)
+	if len(g.terms) == 0 || e.Term != c.term {
+		g.terms = append(g.terms, termStart{e.Index, e.Term})
+	}
 	c.next, c.term = e.Index+1, e.Term
 	applied := c.log.Apply(cmd).Applied()
 	switch {

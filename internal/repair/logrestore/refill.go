@@ -193,9 +193,9 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 		return nil
 	}
 	// The log must lead to the version that the region record has.
-	seg, err := t.liveSegment(r.ID, newest, indexes)
-	if err != nil || seg == nil {
-		return err
+	seg := t.liveSegment(r.ID, newest, indexes)
+	if seg == nil {
+		return nil
 	}
 	if seg.version != 0 && seg.versionAfter(newest) != region.Epoch.Version {
 		return nil
@@ -219,24 +219,23 @@ func (t *tracer) begin(s *scan.Store, r scan.Region) error {
 // is none. The files may also hold older logs, which a snapshot or the deletion of the replica has
 // ended. Only the last run of entries can be the current log. Of at, only Truncated is used, and it
 // may be zero.
-func (h *history) liveSegment(id, index uint64, at raftstate.Derived) (*segment, error) {
+func (h *history) liveSegment(id, index uint64, at raftstate.Derived) *segment {
 	runs := h.Runs[id]
 	if len(runs) == 0 {
-		return nil, nil
+		return nil
 	}
 	current := runs[len(runs)-1]
 	if current.Ended || index < current.First || index > current.Last {
-		return nil, nil
+		return nil
 	}
 	// A raft RocksDB does not record that a snapshot has replaced the log. But an entry at the
 	// truncated index with another term than the apply state names shows an old log.
 	seg := segmentAt(h.segments(id), at.Truncated.Index)
-	if seg != nil && at.Truncated.Index >= current.First {
-		if term, err := seg.termAt(at.Truncated.Index); err != nil || term != at.Truncated.Term {
-			return nil, err
-		}
+	if seg != nil && at.Truncated.Index >= current.First &&
+		seg.termAt(at.Truncated.Index) != at.Truncated.Term {
+		return nil
 	}
-	return segmentAt(h.segments(id), index), nil
+	return segmentAt(h.segments(id), index)
 }
 
 // traceToParent continues the trace of some keys that has come to the very start of a region's log.
