@@ -5,14 +5,19 @@ import (
 	"sync/atomic"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
+	"github.com/tikv-repair/tikv-repair/core/limits"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/raftstate"
 )
 
-// The raft logs of a store are read together, in one pass over the files. The store remembers those
-// that are intact, so that no later step reads them for damage or for their maxima.
+// The raft logs of a store are read together, in one pass over the files. The store remembers the
+// long ones that are intact, so that no later step reads them for damage or for their maxima. Of
+// the entries, it keeps those that later steps take region by region.
 
-// IntactLog is a raft log whose entries were all read and decoded. As long as its entries stay the
+// longLog is the number of entries above which a summary takes less memory than the log.
+const longLog = 8
+
+// IntactLog is a long raft log whose entries were all read and decoded. As long as they stay the
 // same, a store returns the same pointer for it.
 type IntactLog struct {
 	first, last uint64
@@ -33,7 +38,7 @@ type intactLogs struct {
 // raftlog.Options.Before.
 func (l *intactLogs) inherit(before *intactLogs) {
 	for region, log := range before.byRegion.Range {
-		if l.engine.KeepsLog(before.engine, region.(uint64)) {
+		if l.engine.HasSameLog(before.engine, region.(uint64)) {
 			l.byRegion.Store(region, log)
 		}
 	}
@@ -46,23 +51,65 @@ func (s *Store) KnownLog(id uint64) *IntactLog {
 	return log
 }
 
+// HasLongLog tells whether ReadLogs tries to make an IntactLog of the raft log of a region.
+func (s *Store) HasLongLog(id uint64) bool {
+	first, last, has, err := s.Raft.Bounds(id)
+	return err == nil && has && last-first >= uint64(limits.Of(longLog))
+}
+
+// KeepEntries reads some entries in one pass, for a caller that then takes them region by region.
+func (s *Store) KeepEntries(ranges []raftlog.Range) error {
+	return raftlog.Sweep(s.FS, s.Raft, 1, []raftlog.Lane{raftlog.Keep(s.Raft, ranges)})
+}
+
+// endsOfLogs returns the entries that no summary replaces: the short logs, and the others from
+// their last applied entry on. Replicas with unapplied entries come first.
+func (s *Store) endsOfLogs() ([]raftlog.Range, error) {
+	var lagging, others []raftlog.Range
+	err := s.EachRegion(func(r Region) error {
+		first, last, has, err := s.Raft.Bounds(r.ID)
+		if err != nil || !has {
+			return err
+		}
+		applied := raftstate.Derive(nil, r.Apply).Applied
+		end := raftlog.Range{Region: r.ID, From: first, To: raftlog.After(last)}
+		if s.HasLongLog(r.ID) {
+			end.From = min(applied, last)
+		}
+		if applied < last {
+			lagging = append(lagging, end)
+		} else {
+			others = append(others, end)
+		}
+		return nil
+	})
+	return append(lagging, others...), errs.IgnoreUnreadable(err)
+}
+
 // ReadLogs reads the raft logs that are not known yet, and serves some other readers in the same
 // pass. It passes over a log that it cannot read: its users then meet that error.
 func (s *Store) ReadLogs(others ...raftlog.Lane) error {
+	if s.intactLogs.isRead.Load() {
+		return raftlog.Sweep(s.FS, s.Raft, s.regionThreads(), others)
+	}
 	ids, err := s.Raft.Regions()
 	if err != nil && !errs.Unreadable(err) {
 		return err
 	}
 	var lanes []raftlog.Lane
+	if s.intactLogs.engine != nil {
+		ranges, err := s.endsOfLogs()
+		if err != nil {
+			return err
+		}
+		lanes = append(lanes, raftlog.Keep(s.Raft, ranges))
+	}
 	var ends []func()
 	for _, id := range ids {
-		if s.intactLogs.isRead.Load() || s.KnownLog(id) != nil {
+		if !s.HasLongLog(id) || s.KnownLog(id) != nil {
 			continue
 		}
-		first, last, hasEntries, err := s.Raft.Bounds(id)
-		if err != nil || !hasEntries {
-			continue
-		}
+		first, last, _, _ := s.Raft.Bounds(id)
 		log, entries := &IntactLog{first: first, last: last}, uint64(0)
 		r := &raftlog.Reader{Region: id, From: first, To: raftlog.After(last),
 			Visit: func(e raftstate.Entry) error {
@@ -86,7 +133,7 @@ func (s *Store) ReadLogs(others ...raftlog.Lane) error {
 	return nil
 }
 
-// findIntactLog returns nil for an empty or damaged log. The caller then reads it in its own way.
+// findIntactLog returns nil for a short or damaged log. The caller then reads it in its own way.
 func (s *Store) findIntactLog(id uint64) *IntactLog {
 	if logs := s.intactLogs; !logs.isRead.Load() {
 		logs.once.Do(func() { _ = s.ReadLogs() }) // the caller meets the same error
@@ -94,9 +141,9 @@ func (s *Store) findIntactLog(id uint64) *IntactLog {
 	return s.KnownLog(id)
 }
 
-// HasIntactLog tells whether a region has a raft log without damage, which includes the entries
-// from first to last.
-func (s *Store) HasIntactLog(id, first, last uint64) bool {
+// HasLongIntactLog tells whether a region has a long raft log without damage, which includes the
+// entries from first to last.
+func (s *Store) HasLongIntactLog(id, first, last uint64) bool {
 	log := s.findIntactLog(id)
 	return log != nil && log.first <= first && last <= log.last
 }

@@ -33,6 +33,9 @@ func (s *Store) openRaft() error {
 	return s.openRaftDB()
 }
 
+// keptWithoutLimit is the memory for copies of log entries, if the store has no limit.
+const keptWithoutLimit = 64 << 20
+
 // openRaftEngine sets s.Raft and s.RaftReport from the files of raft-engine.
 func (s *Store) openRaftEngine() error {
 	mode, err := s.recoveryMode()
@@ -40,7 +43,8 @@ func (s *Store) openRaftEngine() error {
 		return err
 	}
 	o := raftlog.Options{SpillDir: s.Layout.SpillDir, Mode: mode, Salvage: s.options.SkipDamage,
-		Threads: s.logThreads(), OnDamage: s.options.OnDamage}
+		Threads: s.logThreads(), OnDamage: s.options.OnDamage,
+		Keep: cmp.Or(s.options.Memory/8, keptWithoutLimit)}
 	// An engine may have read these directories earlier. If files were only added since, Open reads
 	// only the new ones.
 	before, memo := s.raftBefore, s.options.Memo

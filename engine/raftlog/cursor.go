@@ -53,6 +53,15 @@ func (c *blockCursor) closeFile() {
 	}
 }
 
+// find returns bytes that have an entry, and its place in them: its copy, or else its block.
+func (c *blockCursor) find(p pos) (data []byte, place span, err error) {
+	if raw := c.e.kept.get(p); raw != nil {
+		return raw, span{0, p.len}, nil
+	}
+	data, err = c.load(p.block)
+	return data, p.span, err
+}
+
 // load returns the decoded entries block i, valid until the next call.
 func (c *blockCursor) load(i uint32) ([]byte, error) {
 	if c.hasData && c.blockIndex == i {
@@ -148,14 +157,14 @@ func (e *Engine) verifyFile(c *blockCursor, file uint32, dead func(region, index
 			continue
 		}
 		var damage error
-		data, err := c.load(l.block)
+		data, place, err := c.find(l.pos)
 		switch {
 		case isCorrupt(err):
 			damage, broken = err, int64(l.block)
 		case err != nil:
 			return err
 		default:
-			_, err := cutEntry(data, l.span, l.index)
+			_, err := cutEntry(data, place, l.index)
 			if err == nil {
 				continue
 			}

@@ -34,7 +34,7 @@ type Engine struct {
 	// region's entries are asked for several times in a row.
 	idle   []*blockCursor
 	idleMu sync.Mutex
-	terms  knownTerms
+	kept   keptEntries
 
 	// spill is raft-engine's second directory (spill-dir), or "".
 	dir, spill string
@@ -50,7 +50,7 @@ type Engine struct {
 	requestedMode Mode
 	// isResumed is set if the replay began with the state of Options.Before.
 	isResumed bool
-	past          *historyBuilder // nil unless Options.History has kept it
+	past      *historyBuilder // nil unless Options.History has kept it
 }
 
 // ReportDamage replaces Options.OnDamage.
@@ -172,18 +172,6 @@ func (e *Engine) Bounds(region uint64) (first, last uint64, ok bool, err error) 
 	return g.first, g.last(), true, nil
 }
 
-// position returns where an entry is, if it exists. e may be nil.
-func (e *Engine) position(region, index uint64) (pos, bool) {
-	if e == nil {
-		return pos{}, false
-	}
-	g := e.groups[region]
-	if g == nil || index < g.first || index-g.first >= uint64(len(g.entries)) {
-		return pos{}, false
-	}
-	return g.entries[index-g.first], true
-}
-
 // AfterDamage tells whether an entry is known to be written after all batches that the append queue
 // has lost. Then these batches had no later entry of the region. For example, if only file 7 is
 // damaged, it is true for an entry in file 8, and false for one in file 6 or 7.
@@ -191,10 +179,12 @@ func (e *Engine) position(region, index uint64) (pos, bool) {
 // It is false if the entry does not exist, or is in the rewrite queue, whose files do not show when
 // it was written. It is also false if the file numbers have a hole (Report.Ignored).
 func (e *Engine) AfterDamage(region, index uint64) bool {
-	position, exists := e.position(region, index)
-	if !exists || len(e.report.Ignored) > 0 {
+	g := e.groups[region]
+	if g == nil || index < g.first || index-g.first >= uint64(len(g.entries)) ||
+		len(e.report.Ignored) > 0 {
 		return false
 	}
+	position := g.entries[index-g.first]
 	file := e.files[e.blocks[position.block].file]
 	if file.queue != Append {
 		return false
@@ -220,19 +210,18 @@ func (e *Engine) Entries(region, from, to uint64, fn func(e raftstate.Entry) err
 
 func (e *Engine) entriesOf(g *group, region, from, to uint64,
 	fn func(e raftstate.Entry) error) error {
-	if g == nil || len(g.entries) == 0 || to <= g.first || from > g.last() || from >= to {
+	from, positions := g.within(from, to)
+	if len(positions) == 0 {
 		return nil
 	}
-	from, to = max(from, g.first), min(to-1, g.last())+1
 	c := e.acquireCursor()
 	defer c.close()
-	for i, p := range g.entries[from-g.first : to-g.first] {
-		index := from + uint64(i)
-		data, err := c.load(p.block)
+	for i, p := range positions {
+		data, place, err := c.find(p)
 		if err != nil {
 			return withRegion(err, region)
 		}
-		entry, err := cutEntry(data, p.span, index)
+		entry, err := cutEntry(data, place, from+uint64(i))
 		if err != nil {
 			return withRegion(e.corruptError(p.block, err), region)
 		}

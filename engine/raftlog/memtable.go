@@ -70,6 +70,15 @@ func (p *pairs) drop(key string) {
 
 func (g *group) last() uint64 { return g.first + uint64(len(g.entries)) - 1 }
 
+// within returns the entries in [from, to) that exist, and the index of the first. g may be nil.
+func (g *group) within(from, to uint64) (first uint64, entries []pos) {
+	if g == nil || len(g.entries) == 0 || to <= g.first || from > g.last() || from >= to {
+		return from, nil
+	}
+	first, last := max(from, g.first), min(to-1, g.last())
+	return first, g.entries[first-g.first : last-g.first+1]
+}
+
 // memtables is the result of replaying one queue; the rules are those of tikv/raft-engine 0.4.2
 // src/memtable.rs.
 type memtables map[uint64]*group

@@ -25,6 +25,8 @@ type Options struct {
 	// History is how many bytes the positions of compacted entries may take. If they fit, the
 	// function History reads no file again.
 	History int64
+	// Keep is how many bytes the copies of entries may take. See the function Keep.
+	Keep int64
 	// Threads is how many goroutines may work on the files; 0 means 1. Only one of them reads.
 	Threads int
 	// Before is an earlier view of the same directories, or nil. If files were only added since,
@@ -43,6 +45,7 @@ func Open(fs fsys.FS, dir string, o Options) (*Engine, *Report, error) {
 	r := &recovery{salvage: o.Salvage, threads: o.Threads, rewritten: memtables{},
 		appended: memtables{},
 		Engine:   &Engine{fs: fs, dir: dir, spill: o.SpillDir, mode: mode, requestedMode: mode}}
+	r.kept.most = o.Keep
 	l, err := r.listFiles()
 	if err != nil {
 		return nil, nil, err

@@ -51,7 +51,8 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 		}
 	}
 	r.mode, r.files = before.mode, known
-	r.blocks, r.terms.byEntry, r.isResumed = slices.Clip(before.blocks), before.terms.clone(), true
+	r.blocks, r.isResumed = slices.Clip(before.blocks), true
+	r.kept.inherit(&before.kept)
 	r.report.Files, r.report.DroppedAtomic = reports, before.report.DroppedAtomic
 	// Copy the state of each raft group. The replay keeps the append queue and the rewrite queue
 	// apart, but before.groups has them merged. byQueue still has both parts of each group with
@@ -71,9 +72,9 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 	return true, nil
 }
 
-// KeepsLog tells whether the entries of a region are the same bytes of the same files as in before,
+// HasSameLog tells whether the entries of a region are the same bytes of the same files as in before,
 // which was the Options.Before of e.
-func (e *Engine) KeepsLog(before *Engine, region uint64) bool {
+func (e *Engine) HasSameLog(before *Engine, region uint64) bool {
 	now, old := e.groups[region], before.groups[region]
 	return e.isResumed && now != nil && old != nil && now.first == old.first &&
 		slices.Equal(now.entries, old.entries)

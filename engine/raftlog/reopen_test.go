@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"fmt"
+	"math"
 	"math/rand"
 	"reflect"
 	"slices"
@@ -42,7 +43,13 @@ func TestOpenGoesOn(t *testing.T) {
 		d.write(FileName(Rewrite, 1), file(Rewrite, 1)).write(FileName(Append, 1), file(Append, 1))
 		last := file(Append, 2)
 		d.write(FileName(Append, 2), append(last, make([]byte, 50*rng.Intn(2))...))
-		before, _, _ := d.counted(t, Options{})
+		before, _, _ := d.counted(t, Options{Keep: 1 << 20})
+		for _, id := range before.Groups() { // the later view inherits these copies
+			lane := Keep(before, []Range{{id, 0, math.MaxUint64}})
+			if err := Sweep(before.fs, before, 1, []Lane{lane}); err != nil {
+				t.Fatal(err)
+			}
+		}
 		was := dump(t, before)
 		oldEntries, _ := sweepAll(t, before, false)
 		if st, _ := d.fs.Stat("/re/" + FileName(Append, 2)); st.Size() > int64(len(last)) {
@@ -62,14 +69,9 @@ func TestOpenGoesOn(t *testing.T) {
 		}
 		newEntries, _ := sweepAll(t, want, false)
 		for id, entries := range newEntries {
-			if got.KeepsLog(before, id) && !slices.Equal(entries, oldEntries[id]) ||
-				want.KeepsLog(before, id) {
+			if got.HasSameLog(before, id) && !slices.Equal(entries, oldEntries[id]) ||
+				want.HasSameLog(before, id) {
 				t.Fatalf("round %d: the log of region %d is taken for unchanged", round, id)
-			}
-			_, last, _, _ := want.Bounds(id)
-			known, _ := (&Terms{Store: got, Region: id}).Term(last)
-			if term, _ := (&Terms{Store: want, Region: id}).Term(last); known != term {
-				t.Fatalf("round %d: region %d ends with term %d, not %d", round, id, known, term)
 			}
 		}
 		if now := dump(t, before); now != was {

@@ -17,12 +17,9 @@ func SizeOf(s Store, region, from, to uint64) (size Size, _ error) {
 		})
 		return size, err
 	}
-	g := e.groups[region]
-	if g == nil {
-		return size, nil
-	}
-	for index := max(from, g.first); index < to && index-g.first < uint64(len(g.entries)); index++ {
-		if p := g.entries[index-g.first]; p.span != badSpan {
+	_, positions := e.groups[region].within(from, to)
+	for _, p := range positions {
+		if p.span != badSpan {
 			size.Entries++
 			size.Bytes += uint64(p.len)
 		}

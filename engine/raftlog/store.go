@@ -38,6 +38,30 @@ func After(index uint64) uint64 {
 	return index + 1
 }
 
+// Terms looks up the term of entries for raftstate.StartInput. For a server's start, an entry that
+// cannot be read does not exist. Err keeps the first such error, so that the reason is not lost.
+type Terms struct {
+	Store  Store
+	Region uint64
+	Err    error
+}
+
+// Term returns the term of the entry at index; ok is false when it does not exist or cannot be
+// read.
+func (t *Terms) Term(index uint64) (term uint64, ok bool) {
+	if index == ^uint64(0) {
+		return 0, false
+	}
+	err := t.Store.Entries(t.Region, index, index+1, func(e raftstate.Entry) error {
+		term, ok = e.Term, true
+		return nil
+	})
+	if err != nil && t.Err == nil {
+		t.Err = err
+	}
+	return term, ok && err == nil
+}
+
 // Readable is s.Entries for a damaged log. It skips entries that cannot be read and passes each
 // error to bad. It tries every index, so from and to must be near the bounds of the log.
 func Readable(s Store, region, from, to uint64, bad func(error),

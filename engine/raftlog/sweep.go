@@ -30,6 +30,8 @@ type Reader struct {
 
 	// left are the positions of the entries from From on.
 	left []pos
+	// keeps marks the reader of Keep. It has nothing but left, which can be of many regions.
+	keeps bool
 }
 
 // Lane has readers that never run at the same time, so that they can share their state.
@@ -78,11 +80,8 @@ func (r *Reader) locate(s Store) *Engine {
 	} else if e != nil {
 		g = e.groups[r.Region]
 	}
-	if g != nil && len(g.entries) > 0 {
-		r.From, r.To = max(r.From, g.first), min(r.To, After(g.last()))
-		if r.From < r.To {
-			r.left = g.entries[r.From-g.first : r.To-g.first]
-		}
+	if !r.keeps {
+		r.From, r.left = g.within(r.From, r.To)
 	}
 	return e
 }
@@ -191,6 +190,11 @@ func (e *Engine) advance(r *Reader, s stretch) {
 	for _, p := range s.within(r) {
 		var entry raftstate.Entry
 		data, err := s.decoded[p.block-s.first]()
+		if r.keeps {
+			e.kept.put(p, data) // later readers meet err
+			r.left = r.left[1:]
+			continue
+		}
 		if err == nil {
 			if entry, err = cutEntry(data, p.span, r.From); err != nil {
 				err = e.corruptError(p.block, err)
@@ -198,9 +202,6 @@ func (e *Engine) advance(r *Reader, s stretch) {
 		}
 		r.From, r.left = r.From+1, r.left[1:]
 		if err == nil {
-			if len(r.left) == 0 {
-				e.terms.put(p, entry.Term)
-			}
 			r.Err = r.Visit(entry)
 		} else if !r.skips(err) {
 			r.Err = err

@@ -64,30 +64,71 @@ func TestSweepGivesTheEntriesOfEachLog(t *testing.T) {
 	}
 }
 
-func TestSweepReadsSharedBlocksOnce(t *testing.T) {
-	const regions, entries = 16, 400
+const sharingRegions, sharedEntries = 16, 400
+
+// sharedBlocks returns a file in which each block has an entry of each region. The first block is
+// damaged.
+func sharedBlocks() []byte {
 	var list []*batchBuilder
-	for index := uint64(1); index <= entries; index++ {
+	for index := uint64(1); index <= sharedEntries; index++ {
 		b := nb()
-		for region := range uint64(regions) {
+		for region := range uint64(sharingRegions) {
 			b.log(region+1, index, index, 6)
 		}
 		list = append(list, b)
 	}
 	file := batches(2, 1, list...)
-	file[headerLenV2+batchHeaderLen] ^= 1 // the first entries
+	file[headerLenV2+batchHeaderLen] ^= 1
+	return file
+}
+
+func TestSweepReadsSharedBlocksOnce(t *testing.T) {
+	file := sharedBlocks()
 	e, _, reads := newDir().write(FileName(Append, 1), file).counted(t, Options{})
 	before := reads.Of(".raftlog")
 	got, _ := sweepAll(t, e, true)
-	for region := range got {
-		if term, _ := (&Terms{Store: e, Region: region}).Term(entries); term != 6 {
-			t.Errorf("region %d ends with term %d", region, term)
-		}
-	}
-	if n := reads.Of(".raftlog") - before; n > int64(len(file)) || len(got[regions]) != entries-1 {
-		t.Errorf("%d of %d bytes were read, for %d entries", n, len(file), len(got[regions]))
+	if n := reads.Of(".raftlog") - before; n > int64(len(file)) || len(got[1]) != sharedEntries-1 {
+		t.Errorf("%d of %d bytes were read, for %d entries", n, len(file), len(got[1]))
 	}
 	if got, lanes := sweepAll(t, e, false); got[1] != nil || !errs.Unreadable(lanes[0][0].Err) {
 		t.Errorf("after damage: %d entries, %v", len(got[1]), lanes[0][0].Err)
+	}
+}
+
+// Kept entries need no block. A range that does not fit is left out, and damage stays damage.
+func TestKeep(t *testing.T) {
+	const room = 2 * sharedEntries * 100 // for the logs of two regions
+	e, _, reads := newDir().write(FileName(Append, 1), sharedBlocks()).
+		counted(t, Options{Keep: room})
+	want, _ := sweepAll(t, e, true)
+	for _, c := range []struct{ asked, kept []uint64 }{
+		{[]uint64{1}, []uint64{1}},
+		{[]uint64{2}, []uint64{1, 2}},
+		{[]uint64{3, 4, 5}, []uint64{3, 4}},
+	} {
+		var ranges []Range
+		for _, region := range c.asked {
+			ranges = append(ranges, Range{region, 0, math.MaxUint64})
+		}
+		if err := Sweep(e.fs, e, 1, []Lane{Keep(e, ranges)}); err != nil {
+			t.Fatal(err)
+		}
+		for region := range want {
+			var got []string
+			before := reads.Of(".raftlog")
+			err := e.Entries(region, 2, math.MaxUint64, func(entry raftstate.Entry) error {
+				got = append(got, string(entry.Raw))
+				return nil
+			})
+			isKept := reads.Of(".raftlog") == before
+			if err != nil || !slices.Equal(got, want[region]) ||
+				isKept != slices.Contains(c.kept, region) {
+				t.Errorf("%v: region %d: %d entries, kept: %t, %v", c, region, len(got), isKept, err)
+			}
+			err = e.Entries(region, 1, 2, func(raftstate.Entry) error { return nil })
+			if !errs.Unreadable(err) {
+				t.Errorf("%v: the damaged entry of region %d: %v", c, region, err)
+			}
+		}
 	}
 }

@@ -76,13 +76,13 @@ func (c *checker) verifyRaftBlocks(ctx context.Context, logs map[uint64]raftstat
 	if !ok || c.options.Quick {
 		return nil
 	}
-	// The store remembers a log that is intact, so no later step reads it for damage.
+	// The store remembers a long log that is intact, so no later step reads it for damage.
 	unverified := map[uint64]raftstate.Derived{}
 	for region, d := range logs {
 		if err := errs.Interrupted(ctx); err != nil {
 			return err
 		}
-		if !c.store.HasIntactLog(region, d.Truncated.Index+1, d.Last) {
+		if !c.store.HasLongIntactLog(region, d.Truncated.Index+1, d.Last) {
 			unverified[region] = d
 		}
 	}
@@ -151,7 +151,7 @@ func (c *checker) checkRaftLog(ctx context.Context, r scan.Region, d raftstate.D
 	}
 	expected := d.Truncated.Index + 1
 	var entriesRead uint64
-	if d.Applied >= expected && c.store.HasIntactLog(region, expected, d.Last) {
+	if d.Applied >= expected && c.store.HasLongIntactLog(region, expected, d.Last) {
 		entriesRead = min(d.Applied, d.Last) - d.Truncated.Index
 		expected += entriesRead
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
@@ -254,11 +255,12 @@ func furthestReplica(best StoreReplica, all []StoreReplica) (StoreReplica, uint6
 // readLogs returns log entries for other replicas. If they are large, it answers only the first
 // ranges.
 func (l *Local) readLogs(_ context.Context, ranges []LogRange) (out []Log, err error) {
-	size := 0
-	for _, r := range ranges {
-		if size > LogBudget {
-			break
+	if l.store.Raft != nil {
+		if ranges, err = l.keepFirst(ranges); err != nil {
+			return nil, err
 		}
+	}
+	for _, r := range ranges {
 		log := Log{Absent: "the raft log cannot be read"}
 		if l.store.Raft != nil {
 			log, err = ReadLog(l.ownLog, r)
@@ -269,15 +271,37 @@ func (l *Local) readLogs(_ context.Context, ranges []LogRange) (out []Log, err e
 			}
 		}
 		out = append(out, log)
-		size += log.Size()
 	}
 	return out, nil
+}
+
+// keepFirst reads the first ranges in one pass, until they exceed LogBudget, and returns them.
+func (l *Local) keepFirst(ranges []LogRange) ([]LogRange, error) {
+	var kept []raftlog.Range
+	for bytes := 0; len(kept) < len(ranges) && bytes <= LogBudget; {
+		r := ranges[len(kept)]
+		size, err := raftlog.SizeOf(l.store.Raft, r.Region, r.First, raftlog.After(r.Last))
+		if err != nil && !errs.Unreadable(err) {
+			return nil, err
+		}
+		bytes += int(size.Bytes)
+		kept = append(kept, raftlog.Range{Region: r.Region, From: r.First, To: raftlog.After(r.Last)})
+	}
+	return ranges[:len(kept)], l.store.KeepEntries(kept)
 }
 
 // catchUpAll applies committed log entries to lagging replicas, in memory.
 func (l *Local) catchUpAll(_ context.Context, goals []Goal) (out []CaughtUp, err error) {
 	ph := progress.Begin(l.store.FS, "applying log entries").Items(len(goals), "regions")
 	defer ph.End()
+	var own []raftlog.Range
+	for _, g := range goals {
+		applied := raftstate.Derive(nil, l.Region(g.Region).Apply).Applied
+		own = append(own, raftlog.Range{Region: g.Region, From: applied, To: math.MaxUint64})
+	}
+	if err := l.store.KeepEntries(own); err != nil {
+		return nil, err
+	}
 	for _, g := range goals {
 		var c CaughtUp
 		children, err := l.catchUp(g, &c)

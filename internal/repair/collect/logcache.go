@@ -13,7 +13,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/scan"
 )
 
-// LogCache lets the reports of one store read the applied entries of a raft log only once.
+// LogCache lets the reports of one store read the applied entries of a long raft log only once.
 // Without it, each report reads them twice. Their summary depends on nothing but the log and the
 // records of the replica. Unapplied entries are read for each report.
 type LogCache struct {
@@ -56,7 +56,7 @@ func (a *appliedLog) bytes() int64 {
 	return a.txns.Bytes() + int64(len(a.groups)*perGroup+len(a.activity.tables)*perTable+other)
 }
 
-// Fill summarizes the logs of a store that the cache lacks. In the same pass, the store learns
+// Fill summarizes the long logs of a store that the cache lacks. In the same pass, the store learns
 // their maxima and that they are intact, and some other readers are served. c may be nil.
 func (c *LogCache) Fill(s *scan.Store, others ...raftlog.Lane) error {
 	ph := progress.Begin(s.FS, "reading the raft logs")
@@ -92,10 +92,10 @@ type summary struct {
 	charged int64 // bytes of LogCache.room
 }
 
-// beginSummary returns nil if the cache has the summary, or has no room for it, if there is no
-// applied entry, or if the raft state cannot be read. It frees an outdated summary.
+// beginSummary returns nil if the cache has the summary, or has no room for it, if the log is
+// short, or if the raft state cannot be read. It frees an outdated summary.
 func (c *LogCache) beginSummary(reader *collector, r scan.Region) *summary {
-	if whyNoData(r) != "" {
+	if whyNoData(r) != "" || !reader.store.HasLongLog(r.ID) {
 		return nil
 	}
 	p := &report.PeerReport{PeerRecords: &report.PeerRecords{Region: &r.State.Region}}
@@ -110,9 +110,6 @@ func (c *LogCache) beginSummary(reader *collector, r scan.Region) *summary {
 	} else if a != nil {
 		c.room.Add(a.bytes())
 		delete(c.regions, r.ID)
-	}
-	if min(p.Applied, p.Last) <= p.Truncated.Index {
-		return nil
 	}
 	s := &summary{appliedLog: &appliedLog{region: r.State.Region, indexes: indexesOf(p)}}
 	atOnce := func(step func() error) { _ = step() } // the steps change only s.txns

@@ -41,7 +41,7 @@ func TestCachesChangeNoReport(t *testing.T) {
 			return out.String(),
 				bytesRead{reads.Of(".log") - before.wals, reads.Of(".raftlog") - before.raftLogs}
 		}
-		// With small caps, the transactions are a sample.
+		// With small caps, each log is long, and the transactions are a sample.
 		for _, c := range []struct{ caps, room int }{{0, 1 << 20}, {3, 1 << 20}, {3, 8 << 10}} {
 			restore := limits.Shrink(c.caps)
 			want, alone := collect(nil, nil)
@@ -53,7 +53,7 @@ func TestCachesChangeNoReport(t *testing.T) {
 				t.Errorf("%s, %+v: %.1000s", name, c, d)
 			}
 			if again.wals > 0 || again.raftLogs >= alone.raftLogs ||
-				len(logs.regions) == 0 && c.room > 8<<10 {
+				c.caps > 0 && len(logs.regions) == 0 && c.room > 8<<10 {
 				t.Errorf("%s, %+v: the second report reads %d bytes of WALs, and %d of raft logs",
 					name, c, again.wals, again.raftLogs)
 			}

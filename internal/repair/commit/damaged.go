@@ -162,7 +162,7 @@ func findObstacle(s *scan.Store, r scan.Region, met func(error)) (string, error)
 	// TiKV would start the region. Check that its log has no hole.
 	d := raftstate.Derive(raft, r.Apply)
 	next := d.Truncated.Index + 1 // followers may need the applied entries, too
-	if s.HasIntactLog(r.ID, next, d.Last) {
+	if s.HasLongIntactLog(r.ID, next, d.Last) {
 		return "", nil
 	}
 	err = s.Raft.Entries(r.ID, next, raftlog.After(d.Last), func(e raftstate.Entry) error {
