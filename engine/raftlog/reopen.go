@@ -72,8 +72,8 @@ func (r *recovery) resume(before *Engine, files []logFile) (resumed bool, err er
 	return true, nil
 }
 
-// HasSameLog tells whether the entries of a region are the same bytes of the same files as in before,
-// which was the Options.Before of e.
+// HasSameLog tells whether the entries of a region are the same bytes of the same files as in
+// before, which was the Options.Before of e.
 func (e *Engine) HasSameLog(before *Engine, region uint64) bool {
 	now, old := e.groups[region], before.groups[region]
 	return e.isResumed && now != nil && old != nil && now.first == old.first &&

@@ -123,7 +123,7 @@ func TestKeep(t *testing.T) {
 			isKept := reads.Of(".raftlog") == before
 			if err != nil || !slices.Equal(got, want[region]) ||
 				isKept != slices.Contains(c.kept, region) {
-				t.Errorf("%v: region %d: %d entries, kept: %t, %v", c, region, len(got), isKept, err)
+				t.Errorf("%v: region %d: %d entries, kept %t, %v", c, region, len(got), isKept, err)
 			}
 			err = e.Entries(region, 1, 2, func(raftstate.Entry) error { return nil })
 			if !errs.Unreadable(err) {

@@ -280,12 +280,13 @@ func (l *Local) keepFirst(ranges []LogRange) ([]LogRange, error) {
 	var kept []raftlog.Range
 	for bytes := 0; len(kept) < len(ranges) && bytes <= LogBudget; {
 		r := ranges[len(kept)]
-		size, err := raftlog.SizeOf(l.store.Raft, r.Region, r.First, raftlog.After(r.Last))
+		to := raftlog.After(r.Last)
+		size, err := raftlog.SizeOf(l.store.Raft, r.Region, r.First, to)
 		if err != nil && !errs.Unreadable(err) {
 			return nil, err
 		}
 		bytes += int(size.Bytes)
-		kept = append(kept, raftlog.Range{Region: r.Region, From: r.First, To: raftlog.After(r.Last)})
+		kept = append(kept, raftlog.Range{Region: r.Region, From: r.First, To: to})
 	}
 	return ranges[:len(kept)], l.store.KeepEntries(kept)
 }
