@@ -128,6 +128,16 @@ func (o *owing) refuseOnce(text string) {
 	}
 }
 
+// No resume follows an undo, and the links would fill the disk while TiKV compacts.
+func TestUndoFreesTheLinks(t *testing.T) {
+	o := newOwing(t, "single-levels", "")
+	o.wantLinks(true)
+	o.want(0, "undo --yes", "Undone and verified")
+	o.wantLinks(false)
+	o.want(0, "undo --yes")
+	o.want(0, "check --checksums")
+}
+
 func TestResumeSavesTheRowsAfterGC(t *testing.T) {
 	o := newOwing(t, "single-levels", "")
 	o.want(0, "resume --dry-run", "Save the deleted rows")

@@ -34,10 +34,10 @@ func (t *Tx) HeldBytes() (n int64) {
 	return n
 }
 
-// FreeHeld deletes these files from the undo files of a finished edit. TiKV may run. After a crash,
-// a second call deletes the rest.
+// FreeHeld deletes these files from the undo files of a finished or undone edit. TiKV may run.
+// After a crash, a second call deletes the rest.
 func (t *Tx) FreeHeld() error {
-	if t.J.State != Done || t.HeldBytes() == 0 {
+	if t.J.State != Done && t.J.State != Undone || t.HeldBytes() == 0 {
 		return nil
 	}
 	if err := t.checkOwner(); err != nil {

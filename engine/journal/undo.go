@@ -108,8 +108,9 @@ func (t *Tx) Restore(verify func() error) error {
 	return t.verifyUndo(verify)
 }
 
-// EndUndo removes the fence. Restore must have succeeded.
-func (t *Tx) EndUndo() error { return t.removeFenceRestoringMark() }
+// EndUndo removes the fence. Restore must have succeeded. No rows are deleted any more, so it first
+// frees the files of Hold: they would take more space with each compaction.
+func (t *Tx) EndUndo() error { return runInOrder(t.FreeHeld, t.removeFenceRestoringMark) }
 
 // freeStaged deletes the files of an interrupted staging before undo writes anything: they may have
 // filled the disk.
