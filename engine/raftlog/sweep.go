@@ -128,6 +128,8 @@ func (s stretch) within(r *Reader) []pos {
 }
 
 func (e *Engine) sweep(threads int, lanes []Lane) error {
+	ph := progress.Begin(e.fs, "reading the raft logs").Reads(e.bytesFor(lanes))
+	defer ph.End()
 	c := e.acquireCursor()
 	defer c.close()
 	for {
@@ -145,6 +147,21 @@ func (e *Engine) sweep(threads int, lanes []Lane) error {
 			return nil
 		})
 	}
+}
+
+// bytesFor returns the size of the blocks that some lanes need.
+func (e *Engine) bytesFor(lanes []Lane) (n int64) {
+	isCounted := make([]bool, len(e.blocks))
+	for _, lane := range lanes {
+		for _, r := range lane {
+			for _, p := range r.left {
+				if !isCounted[p.block] {
+					isCounted[p.block], n = true, n+e.blocks[p.block].len
+				}
+			}
+		}
+	}
+	return n
 }
 
 // readStretch reads the blocks from the first one that a reader waits for. busy are the lanes that

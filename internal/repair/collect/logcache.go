@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/tikv-repair/tikv-repair/engine/progress"
 	"github.com/tikv-repair/tikv-repair/engine/raftlog"
 	"github.com/tikv-repair/tikv-repair/internal/plan/recoverypoint"
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
@@ -59,8 +58,6 @@ func (a *appliedLog) bytes() int64 {
 // Fill summarizes the long logs of a store that the cache lacks. In the same pass, the store learns
 // their maxima and that they are intact, and some other readers are served. c may be nil.
 func (c *LogCache) Fill(s *scan.Store, others ...raftlog.Lane) error {
-	ph := progress.Begin(s.FS, "reading the raft logs")
-	defer ph.End()
 	var all []*summary
 	if c != nil && c.room.Load() > 0 {
 		reader := &collector{store: s}
