@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -44,6 +45,8 @@ type replay struct {
 	// asked is called before each request, and wrote after each write.
 	asked func()
 	wrote func(n int)
+	// front gets all requests. It is the replay itself, unless a test answers some of them.
+	front http.Handler
 }
 
 // playPD replays testdata/pd-8.5.7.jsonl. A real PD v8.5.7 has given these answers after the
@@ -73,7 +76,9 @@ func playRelease(t *testing.T, release string) *replay {
 			p.answers[x.request()] = append(all, x)
 		}
 	}
-	p.Server = httptest.NewServer(p)
+	p.front = p
+	p.Server = fakepd.Serve(http.HandlerFunc(
+		func(w http.ResponseWriter, r *http.Request) { p.front.ServeHTTP(w, r) }))
 	t.Cleanup(p.Close)
 	return p
 }

@@ -49,7 +49,7 @@ func TestResumeOffersFiveZeroLimitsBack(t *testing.T) {
 			pd.answer("config", defaults)
 		}
 	}
-	pd.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	pd.front = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.URL.Path, "/admin/") { // the recording does not raise PD's ids
 			pd.ServeHTTP(w, r)
 		}

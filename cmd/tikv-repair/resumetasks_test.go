@@ -58,7 +58,7 @@ func (p *replay) withTasks() *taskKeys {
 	f := &taskKeys{keys: map[string]string{logBackupKey: "\x10\x01",
 		changefeedKey: changefeedIn("normal"), auditKey: changefeedIn("warning"),
 		onHoldKey: changefeedIn("stopped")}}
-	p.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	p.front = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body := must(io.ReadAll(r.Body))
 		var q struct {
 			Key, Value []byte

@@ -16,6 +16,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/plan/report"
 	"github.com/tikv-repair/tikv-repair/mvcc"
 	"github.com/tikv-repair/tikv-repair/scan"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
 )
@@ -41,7 +42,7 @@ func newGCPD(t *testing.T) *gcPD {
 	p := new(gcPD)
 	p.cluster.Store(mistakesCluster)
 	p.safePoint.Store(uint64(lateSafePoint))
-	p.Server = httptest.NewServer(p)
+	p.Server = fakepd.Serve(p)
 	t.Cleanup(p.Close)
 	return p
 }
@@ -232,7 +233,10 @@ func TestReadersAskThePDOfRunningStores(t *testing.T) {
 func TestReadersAskPDWithTheCertificatesOfTheStore(t *testing.T) {
 	t.Parallel()
 	pd, s := newGCPD(t), serving{newSite(t, "tidb-mistakes"), []string{"/store"}}
-	pd.Server = httptest.NewTLSServer(pd)
+	pd.Server = httptest.NewUnstartedServer(nil)
+	fakepd.Configure(pd.Config, pd)
+	pd.EnableHTTP2 = true
+	pd.StartTLS()
 	defer pd.Close()
 	s.recordPD(pd, "")
 	s.want(2, "tables --at "+earlyMistakes, "before-safe-point")

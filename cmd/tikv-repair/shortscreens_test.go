@@ -99,9 +99,9 @@ func listOrdinaryOutages() map[string]outage {
 // newOutage returns a cluster whose PD answers once tiup has started it.
 func newOutage(t *testing.T, o outage) (p prod) {
 	var pd *fakepd.PD
-	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	front := fakepd.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(p.ran(), "start") {
-			pd.Config.Handler.ServeHTTP(w, r)
+			pd.ServeHTTP(w, r)
 		} else {
 			http.NotFound(w, r)
 		}

@@ -12,7 +12,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -26,6 +25,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 	"github.com/tikv-repair/tikv-repair/tests/hosts"
 	"github.com/tikv-repair/tikv-repair/tests/memfs"
@@ -363,7 +363,7 @@ func TestCheckGivesNoAdviceAfterAMalformedAnswer(t *testing.T) {
 func TestRepairsRefuseAMalformedStatus(t *testing.T) {
 	t.Parallel()
 	fresh := plannedSides(t)
-	pd := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	pd := fakepd.Serve(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		t.Errorf("resume has gone on to PD: %s", r.URL)
 	}))
 	defer pd.Close()

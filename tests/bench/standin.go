@@ -16,6 +16,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // This file stands in for the servers that resume talks to. Each does its work in no time, so the
@@ -101,12 +103,13 @@ func startPD(stores int) (*standInPD, error) {
 		return "done"
 	})
 	answer("POST /v3/kv/range", p.readKeys)
-	answer("POST /v3/lease/revoke", func(*http.Request) any { return p.lease.Add(1) })
+	answer("POST /v3/lease/revoke", func(*http.Request) any { p.lease.Add(1); return object{} })
 	listener, err := net.Listen("tcp", pdAddress)
 	if err != nil {
 		return nil, err
 	}
-	p.Server = &http.Server{Handler: mux}
+	p.Server = new(http.Server)
+	fakepd.Configure(p.Server, mux)
 	go func() {
 		if err := p.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			fmt.Fprintln(os.Stderr, "bench: the stand-in for PD:", err)

@@ -47,11 +47,12 @@ func New(cluster uint64, now time.Time) *PD {
 		p.root + "/leader":    {},
 		p.root + "/raft":      binary.AppendUvarint([]byte{8}, cluster), // a metapb.Cluster
 		p.root + "/timestamp": binary.BigEndian.AppendUint64(nil, uint64(now.UnixNano()))}
-	p.Server = httptest.NewServer(http.HandlerFunc(p.serve))
+	p.Server = Serve(p)
 	return p
 }
 
-func (p *PD) serve(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP answers as a stand-in for Serve.
+func (p *PD) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var answer any = object{}
 	switch path := strings.TrimPrefix(r.URL.Path, "/pd/api/v1/"); {
 	case p.isOverasked():

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // In the pods, this test binary stands in for the servers.
@@ -103,7 +105,7 @@ func playPD(dir string) error {
 		heartbeats.Close()
 	}()
 	server := &http.Server{Addr: ":2379"}
-	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	fakepd.Configure(server, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		all := answers[r.URL.RequestURI()+strings.Replace(string(body), `,"limit":1000`, "", 1)]
 		deleted.CompareAndSwap(false, r.Method == http.MethodDelete)
@@ -118,7 +120,7 @@ func playPD(dir string) error {
 		}
 		_, _ = io.WriteString(w,
 			lastHeartbeat.ReplaceAllString(all[len(all)-1], "${1}"+time.Now().Format(time.RFC3339)))
-	})
+	}))
 	const certificates = "/var/lib/pd-tls/"
 	if _, err := os.Stat(certificates); err != nil {
 		return server.ListenAndServe()

@@ -1,9 +1,10 @@
-// Package pdclient talks to a running PD by its HTTP API. It reaches no address but the one that it
-// is given: it uses no proxy and follows no redirect.
+// Package pdclient talks to a running PD by its HTTP API, and to its etcd by gRPC. It reaches no
+// address but the one that it is given: it uses no proxy and follows no redirect.
 package pdclient
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -41,8 +42,10 @@ type Options struct {
 
 // Client sends requests to one PD.
 type Client struct {
-	url  string // without a slash at the end
-	http *http.Client
+	url       string // without a slash at the end
+	address   string // HOST:PORT
+	http      *http.Client
+	transport *http.Transport // of http
 }
 
 // New returns a client. It reads the certificates and sends nothing.
@@ -65,6 +68,9 @@ func New(fs fsys.FS, o Options) (*Client, error) {
 	}
 	t := &http.Transport{Proxy: nil, TLSHandshakeTimeout: requestTimeout, TLSClientConfig: o.TLS,
 		DialContext: o.Dial}
+	if o.Dial == nil {
+		t.DialContext = new(net.Dialer).DialContext
+	}
 	if o.CACert != "" || o.Cert != "" || o.Key != "" {
 		if u.Scheme != "https" {
 			return nil, usage("certificates need a URL that begins with https://")
@@ -73,10 +79,10 @@ func New(fs fsys.FS, o Options) (*Client, error) {
 			return nil, err
 		}
 	}
-	return &Client{url: address, http: &http.Client{Transport: t, Timeout: requestTimeout,
-		CheckRedirect: func(*http.Request, []*http.Request) error {
-			return http.ErrUseLastResponse
-		}}}, nil
+	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	port := cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])
+	return &Client{url: address, address: net.JoinHostPort(u.Hostname(), port), transport: t,
+		http: &http.Client{Transport: t, Timeout: requestTimeout, CheckRedirect: stay}}, nil
 }
 
 // maxPEM is the size of the largest file with certificates or a key, in bytes.
@@ -126,17 +132,23 @@ func (c *Client) URL() string { return c.url }
 // Refusal is an answer of PD that is not a success.
 type Refusal struct {
 	Request string // method and path
-	Status  int
+	Status  int    // of HTTP; 0 for etcd
 	Text    string
 }
 
 func (r *Refusal) Error() string {
+	if r.Status == 0 {
+		return fmt.Sprintf("PD refuses %s: %s", r.Request, r.Text)
+	}
 	return fmt.Sprintf("PD refuses %s: %s (HTTP %d)", r.Request, r.Text, r.Status)
 }
 
 // Send sends a request and returns PD's answer. It returns no error if PD answers that there is
 // nothing to do. If PD refuses, the error wraps a *Refusal.
 func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
+	if strings.HasPrefix(r.Path, etcdPath) {
+		return nil, wrapChangeError(c.sendToEtcd(ctx, r))
+	}
 	b, err := c.do(ctx, r.Method, r.URLPath(), r.Body, wholeAnswer)
 	if refusal, ok := err.(*Refusal); ok {
 		// A request for a store has nothing to do if that is a tombstone, or forgotten.
@@ -146,33 +158,48 @@ func (c *Client) Send(ctx context.Context, r pdstate.Request) ([]byte, error) {
 		if gone || alreadyDone {
 			return nil, nil
 		}
-		return nil, &errs.Error{Class: errs.ErrPartial, Op: "change PD", Err: refusal,
+	}
+	return b, wrapChangeError(err)
+}
+
+// wrapChangeError gives class ErrPartial to a *Refusal. It returns other errors unchanged.
+func wrapChangeError(err error) error {
+	if refusal, ok := err.(*Refusal); ok {
+		return &errs.Error{Class: errs.ErrPartial, Op: "change PD", Err: refusal,
 			Advice: hint.Words("fix the cause, and run the same command again")}
 	}
-	return b, err
+	return err
 }
 
 // wholeAnswer, as the limit of a request, reads the answer to its end.
 const wholeAnswer = math.MaxInt64
 
-// read is do for a request that changes nothing. It repeats the request if the connection breaks.
-// A port-forward of kubectl can drop a connection although PD works, and the caller would then take
-// PD for silent.
-func (c *Client) read(ctx context.Context, method, path, body string, limit int64) ([]byte, error) {
+// read is do for a request that changes nothing.
+func (c *Client) read(ctx context.Context, path string, limit int64) (b []byte, _ error) {
+	err := repeatIfBroken(func() (err error) {
+		b, err = c.do(ctx, "GET", path, "", limit)
+		return err
+	})
+	return b, err
+}
+
+// repeatIfBroken repeats a request if its connection breaks. A port-forward of kubectl can drop a
+// connection although PD works, and the caller would then take PD for silent.
+func repeatIfBroken(request func() error) error {
 	const attempts, pause = 3, 200 * time.Millisecond
 	for attempt := 1; ; attempt++ {
-		b, err := c.do(ctx, method, path, body, limit)
-		if attempt == attempts || !isBrokenConnection(err) {
-			return b, err
+		if err := request(); attempt == attempts || !isBrokenConnection(err) {
+			return err
 		}
-		time.Sleep(pause) // if ctx ends meanwhile, the next attempt says so
+		time.Sleep(pause) // if the context ends meanwhile, the next attempt says so
 	}
 }
 
 // isBrokenConnection tells whether the other side has accepted a connection, and then closed it.
 func isBrokenConnection(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) ||
-		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+		errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) ||
+		errors.As(err, new(brokenCall))
 }
 
 // do sends a request, and returns at most limit bytes of the answer's body. The error is a *Refusal
@@ -226,7 +253,7 @@ func refusalText(b []byte) string {
 
 // get reads a part of PD's state.
 func (c *Client) get(ctx context.Context, path string, into any) error {
-	b, err := c.read(ctx, "GET", pdstate.APIPath+path, "", wholeAnswer)
+	b, err := c.read(ctx, pdstate.APIPath+path, wholeAnswer)
 	if err != nil {
 		return wrapReadError(err)
 	}

@@ -19,12 +19,13 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // server answers all requests with one function, on loopback.
 func server(t *testing.T, f http.HandlerFunc) *Client {
 	t.Helper()
-	s := httptest.NewServer(f)
+	s := fakepd.Serve(f)
 	t.Cleanup(s.Close)
 	c, err := New(fsys.NewOS(), Options{URL: strings.TrimPrefix(s.URL, "http://") + "/"})
 	if err != nil {
@@ -111,6 +112,44 @@ func TestTLS(t *testing.T) {
 	}
 }
 
+// filteredListener closes the connections that it does not pass on.
+type filteredListener struct {
+	net.Listener
+	passes func(*net.TCPConn) bool
+}
+
+func (l filteredListener) Accept() (net.Conn, error) {
+	for {
+		conn, err := l.Listener.Accept()
+		if err != nil || l.passes(conn.(*net.TCPConn)) {
+			return conn, err
+		}
+		conn.Close()
+	}
+}
+
+// A state file has the requests for etcd as its gateway takes them. They must arrive by gRPC.
+func TestStoredRequestsForEtcd(t *testing.T) {
+	got := make(chan string, 1)
+	c := server(t, func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		got <- r.URL.Path + string(body)
+	})
+	for path, body := range map[string]string{
+		"/v3/kv/put":         `{"key":"aw==","value":"dg=="}`,
+		"/v3/kv/deleterange": `{"key":"aw==","range_end":"bA=="}`,
+		"/v3/kv/txn":         `{"success":[{"request_put":{"key":"aw==","value":"dg=="}}]}`,
+	} {
+		_, err := c.Send(t.Context(), pdstate.Request{Method: "POST", Path: path, Body: body})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if arrived := <-got; arrived != path+body {
+			t.Errorf("%s%s arrives as %s", path, body, arrived)
+		}
+	}
+}
+
 // A port-forward of kubectl can accept a connection, and then drop it.
 func TestOnlyReadsAreRepeatedAfterABrokenConnection(t *testing.T) {
 	const answer = `{"kvs":[{"value":"AAAAAAAAAAE="}],"count":0}`
@@ -124,6 +163,8 @@ func TestOnlyReadsAreRepeatedAfterABrokenConnection(t *testing.T) {
 		{"list", 3, func(c *Client) error { _, _, err := c.Short(t.Context(), 1); return err }},
 		{"change", 1, func(c *Client) error { return c.Revoke(t.Context(), 1) }},
 	}
+	answers := http.HandlerFunc(
+		func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, answer) })
 	faults := map[string]func(*net.TCPConn){
 		"closed": func(*net.TCPConn) {},
 		"reset":  func(conn *net.TCPConn) { _ = conn.SetLinger(0) },
@@ -137,14 +178,19 @@ func TestOnlyReadsAreRepeatedAfterABrokenConnection(t *testing.T) {
 		for name, beforeClose := range faults {
 			for broken := range int32(4) {
 				var got atomic.Int32
-				c := server(t, func(w http.ResponseWriter, _ *http.Request) {
+				s := httptest.NewUnstartedServer(nil)
+				fakepd.Configure(s.Config, answers)
+				s.Listener = filteredListener{s.Listener, func(conn *net.TCPConn) bool {
 					if got.Add(1) > broken {
-						_, _ = io.WriteString(w, answer)
-					} else if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
-						beforeClose(conn.(*net.TCPConn))
-						conn.Close()
+						return true
 					}
-				})
+					_, _ = conn.Read(make([]byte, 1<<10))
+					beforeClose(conn)
+					return false
+				}}
+				s.Start()
+				t.Cleanup(s.Close)
+				c, _ := New(nil, Options{URL: s.URL})
 				cases.Go(func() {
 					var want error
 					if broken >= request.attempts {

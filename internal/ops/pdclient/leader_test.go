@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // playMember answers as a member of PD 8.5.6 does. A follower has never heard of the stores.
@@ -35,7 +35,7 @@ func playMember(name string) http.HandlerFunc {
 
 func TestEachMemberGivesTheStateOfTheLeader(t *testing.T) {
 	for _, name := range []string{"pd-1", "pd-2", "pd-3"} {
-		member := httptest.NewServer(playMember(name))
+		member := fakepd.Serve(playMember(name))
 		defer member.Close()
 		c, err := New(fsys.NewOS(), Options{URL: member.URL})
 		if err != nil {

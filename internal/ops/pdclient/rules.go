@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 )
 
@@ -14,9 +16,10 @@ func (c *Client) RulesBesideTiFlash(ctx context.Context, clusterID uint64) (set 
 	_ error) {
 	// The key of a rule is GROUP-ID, in hex.
 	ofTiFlash := fmt.Sprintf("/pd/%d/rules/%x", clusterID, pdstate.TiFlashGroup)
-	first, _, err := c.readKeyPage(ctx, ofTiFlash+"-", ofTiFlash+".")
-	if err != nil || len(first) == 0 {
-		return set, err
+	first, err := c.kv().Range(ctx, &etcdserverpb.RangeRequest{Key: []byte(ofTiFlash + "-"),
+		RangeEnd: []byte(ofTiFlash + "."), Limit: keysPerPage})
+	if len(first.GetKvs()) == 0 {
+		return set, wrapReadError(err)
 	}
 	return c.readRules(ctx, clusterID)
 }

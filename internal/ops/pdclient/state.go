@@ -14,18 +14,14 @@ import (
 	"slices"
 	"strings"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
+
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/pdstate"
 	"github.com/tikv-repair/tikv-repair/engine/pd"
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 )
-
-// keyRange is the keys of etcd in [start, end). Without an end, it is only the key at its start.
-type keyRange struct{ start, end string }
-
-// below returns the keys that begin with dir and a slash. "0" follows "/" in ASCII.
-func below(dir string) keyRange { return keyRange{dir + "/", dir + "0"} }
 
 // members is PD's list of its members.
 type members struct {
@@ -72,9 +68,9 @@ func (c *Client) MoveOnlyMember(ctx context.Context, peerURL string) error {
 		return &errs.Error{Class: errs.ErrPartial, Op: "change PD",
 			Reason: fmt.Sprintf("it has %d members, not one", len(m.Members))}
 	}
-	_, err := c.Send(ctx, pdstate.Request{Method: "POST", Path: "/v3/cluster/member/update",
-		Body: fmt.Sprintf(`{"ID":"%d","peerURLs":[%q]}`, m.Members[0].ID, peerURL)})
-	return err
+	_, err := etcdserverpb.NewClusterClient(etcdConn{c}).MemberUpdate(ctx,
+		&etcdserverpb.MemberUpdateRequest{ID: m.Members[0].ID, PeerURLs: []string{peerURL}})
+	return wrapChangeError(err)
 }
 
 // Lease returns the lease of PD's leader; 0 during an election.
@@ -92,9 +88,12 @@ func (c *Client) Lease(ctx context.Context) (int64, error) {
 
 // Revoke ends the lease of a leader. PD then elects one again, which reads PD's etcd anew.
 func (c *Client) Revoke(ctx context.Context, lease int64) error {
-	_, err := c.Send(ctx, pdstate.Request{Method: "POST", Path: "/v3/lease/revoke",
-		Body: fmt.Sprintf(`{"ID":"%d"}`, lease), Done: "lease not found"})
-	return err
+	_, err := etcdserverpb.NewLeaseClient(etcdConn{c}).LeaseRevoke(ctx,
+		&etcdserverpb.LeaseRevokeRequest{ID: lease})
+	if refusal, ok := err.(*Refusal); ok && strings.Contains(refusal.Text, "lease not found") {
+		return nil
+	}
+	return wrapChangeError(err)
 }
 
 // ClusterID returns the id of PD's cluster.
@@ -112,8 +111,8 @@ func (c *Client) ClusterID(ctx context.Context) (uint64, error) {
 }
 
 // State reads the records and the configuration of PD. The records are the keys that PD keeps in
-// its etcd, read through etcd's JSON gateway: PD's own API does not tell the next id. This is the
-// description that a stopped PD's directory gives, in all releases.
+// its etcd: PD's own API does not tell the next id. This is the description that a stopped PD's
+// directory gives, in all releases.
 func (c *Client) State(ctx context.Context) (*pdstate.ClusterState, error) {
 	return stateOf(c.Evidence(ctx))
 }
@@ -205,64 +204,6 @@ func (c *Client) readLeaderConfig(ctx context.Context) ([]byte, error) {
 		}
 	}
 	return json.Marshal(config)
-}
-
-// keysPerPage keeps an answer below 4 MiB, the limit of the gateway in PD 5.4 and 6.1.
-const keysPerPage = 1000
-
-// readKeys reads the keys of some ranges, in their order.
-func (c *Client) readKeys(ctx context.Context, ranges ...keyRange) (out []etcd.KV, err error) {
-	for _, r := range ranges {
-		for {
-			page, more, err := c.readKeyPage(ctx, r.start, r.end)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, page...)
-			if !more || len(page) == 0 {
-				break
-			}
-			r.start = string(page[len(page)-1].Key) + "\x00"
-		}
-	}
-	return out, nil
-}
-
-func (c *Client) readKeyPage(ctx context.Context, start, end string) (out []etcd.KV, more bool,
-	err error) {
-	body, _ := json.Marshal(struct {
-		Key   []byte `json:"key"`
-		End   []byte `json:"range_end,omitempty"`
-		Limit int    `json:"limit"`
-	}{[]byte(start), []byte(end), keysPerPage}) // bytes always encode
-	b, err := c.read(ctx, "POST", "/v3/kv/range", string(body), wholeAnswer)
-	if refusal, ok := err.(*Refusal); ok {
-		return nil, false, &errs.Error{Class: errs.ErrUnsupported, Op: "read PD's records",
-			Path: c.url, Err: refusal,
-			Advice: hint.Say("set enable-grpc-gateway = true in PD's configuration and restart " +
-				"PD, or follow the steps of: `inspect --pd-steps PD-DIR… DIR…`")}
-	}
-	if err != nil {
-		return nil, false, err
-	}
-	var answer struct {
-		KVs []struct {
-			Key     []byte `json:"key"`
-			Value   []byte `json:"value"`
-			Mod     int64  `json:"mod_revision,string"`
-			Version int64  `json:"version,string"`
-			Lease   int64  `json:"lease,string"`
-		} `json:"kvs"`
-		More bool `json:"more"`
-	}
-	if err := c.decode(b, &answer); err != nil {
-		return nil, false, err
-	}
-	for _, kv := range answer.KVs {
-		out = append(out, etcd.KV{Key: kv.Key, Value: kv.Value, Mod: kv.Mod, Version: kv.Version,
-			Lease: kv.Lease})
-	}
-	return out, answer.More, nil
 }
 
 // Store is the state of a store in a running PD.
@@ -369,7 +310,7 @@ func (c *Client) Region(ctx context.Context, id uint64) (Region, error) {
 // Short returns how many regions lack a peer, and the ids of the first n of them. PD sends its list
 // in one piece, so Short reads only the beginning.
 func (c *Client) Short(ctx context.Context, n int) (count int, ids []uint64, err error) {
-	b, err := c.read(ctx, "GET", pdstate.APIPath+"regions/check/miss-peer", "", 64<<10)
+	b, err := c.read(ctx, pdstate.APIPath+"regions/check/miss-peer", 64<<10)
 	if err != nil {
 		return 0, nil, wrapReadError(err)
 	}

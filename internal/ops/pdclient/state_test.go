@@ -4,20 +4,19 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
-// The gateway of an old PD refuses large answers, so keys come in pages.
 func TestKeysInPages(t *testing.T) {
 	var all []string
 	for i := range 2*keysPerPage + 1 {
 		all = append(all, fmt.Sprintf("k%05d", i))
 	}
-	pd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	pd := fakepd.Serve(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var q struct {
 			Key   []byte
 			Limit int

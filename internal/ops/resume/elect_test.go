@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"testing"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // electing plays a PD before 6.3 that raises its ids: a leader reads their bound from etcd when it
@@ -65,7 +65,7 @@ func (p *electing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // the next step begins.
 func TestRaisesIDsOfOldPD(t *testing.T) {
 	p := &electing{t: t, bound: 5000, ids: 5000, lease: 1}
-	s := httptest.NewServer(p)
+	s := fakepd.Serve(p)
 	defer s.Close()
 	fs := fsys.NewOS()
 	client, err := pdclient.New(fs, pdclient.Options{URL: s.URL})

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"path/filepath"
 	"sort"
 	"strconv"
@@ -16,6 +15,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // fake is a PD of cluster 7, and a run with it. The clock of the run moves only while it sleeps.
@@ -52,7 +52,7 @@ func newFake(t *testing.T) *fake {
 		}):]
 		_ = json.NewEncoder(w).Encode(map[string]any{"regions": rest[:min(limit, len(rest))]})
 	})
-	s := httptest.NewServer(f.ServeMux)
+	s := fakepd.Serve(f.ServeMux)
 	t.Cleanup(s.Close)
 	client, err := pdclient.New(fsys.NewOS(), pdclient.Options{URL: s.URL})
 	if err != nil {

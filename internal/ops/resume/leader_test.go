@@ -5,19 +5,19 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // While PD has no leader, resume asks for the other members. It never calls them lost.
 func TestAsksForOtherMembers(t *testing.T) {
 	asked := 0
-	pd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	pd := fakepd.Serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if asked++; asked < 100 {
 			http.Error(w, "[PD:server:ErrServerNotStarted]server not started", 500)
 			return

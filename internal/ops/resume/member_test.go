@@ -14,6 +14,7 @@ import (
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // TestStandInForPD is the program that Revive runs. It leaves its flags, and the request.
@@ -24,14 +25,16 @@ func TestStandInForPD(t *testing.T) {
 	if i < 0 {
 		t.Skip("only as a child of TestRevive")
 	}
-	t.Fatal(http.ListenAndServe(strings.TrimPrefix(flags[i], "--client-urls=http://"),
+	s := &http.Server{Addr: strings.TrimPrefix(flags[i], "--client-urls=http://")}
+	fakepd.Configure(s,
 		http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
 			if r.URL.Path == "/v3/kv/txn" && os.WriteFile("request", body, 0o600) != nil {
 				w.WriteHeader(http.StatusInternalServerError)
 			}
 			fmt.Fprint(w, `{"leader":{"name":"pd1"}}`)
-		})))
+		}))
+	t.Fatal(s.ListenAndServe())
 }
 
 func TestRevive(t *testing.T) {

@@ -2,7 +2,6 @@ package resume
 
 import (
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -12,11 +11,12 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
 	"github.com/tikv-repair/tikv-repair/internal/plan/restart"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // A new PD has replaced one that cannot start, and the data is days ahead of its clock.
 func TestNewPDBehindTheData(t *testing.T) {
-	pd := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	pd := fakepd.Serve(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, `"[PD:tso:ErrResetUserTimestamp]reset user timestamp failed, the specified `+
 			`ts is too larger than now"`, http.StatusForbidden) // as PD 8.5.7 says it
 	}))

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -30,6 +29,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/agent"
 	"github.com/tikv-repair/tikv-repair/internal/repair/commit"
 	"github.com/tikv-repair/tikv-repair/raftstate"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 	"github.com/tikv-repair/tikv-repair/tests/fixtures"
 )
 
@@ -226,7 +226,7 @@ func TestManyRegions(t *testing.T) {
 	fixtures.Long(t)
 	c := &large{n: *manyRegions}
 	file, size := c.files(t)
-	pd := httptest.NewServer(c)
+	pd := fakepd.Serve(c)
 	defer pd.Close()
 	var res *Result
 	var err error

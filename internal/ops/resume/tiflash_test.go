@@ -4,12 +4,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
 	"github.com/tikv-repair/tikv-repair/internal/ops/pdclient"
+	"github.com/tikv-repair/tikv-repair/tests/fakepd"
 )
 
 // No store can take the replicas of a lost TiFlash, so PD lists all regions as missing a peer.
@@ -38,7 +38,7 @@ func TestLostTiFlashCausesNoWait(t *testing.T) {
 	} {
 		f := newFake(t)
 		f.regions, f.missing, f.saved.MaxReplicas = regions, regions, 1
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
+		server := fakepd.Serve(http.HandlerFunc(func(w http.ResponseWriter, q *http.Request) {
 			if q.URL.Path != "/v3/kv/range" {
 				if strings.HasSuffix(q.URL.Path, "miss-peer") {
 					fmt.Fprint(w, `{"count":9,"regions":[]}`)
