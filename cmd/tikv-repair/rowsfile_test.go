@@ -301,6 +301,24 @@ func TestRowsFileSurvivesAPowerCut(t *testing.T) {
 	}
 }
 
+// The first run has written no file, and then another one appears at its path.
+func TestRepeatedRewindClaimsNoForeignRowsFile(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	s.inject = func(op errorfs.Op) error {
+		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, ".jsonl") {
+			return syscall.ENOSPC
+		}
+		return nil
+	}
+	path := s.runRewind(reset).Plan.DeletedRows
+	s.inject = nil
+	s.check(fsys.WriteFileSync(memfs.New(s.mem), path, []byte("{}\n"), ""))
+	if got := s.runRewind(reset).DeletedRows; got.Saved || string(s.file(path)) != "{}\n" {
+		t.Errorf("%+v", got)
+	}
+	s.run(1, "discard --yes", s.dirs...)
+}
+
 func TestRepeatedRewindWritesAnAbsentRowsFile(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	first := s.runRewind(reset).DeletedRows

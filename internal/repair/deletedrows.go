@@ -184,8 +184,11 @@ func (d *driver) noteNoFile(err error) error {
 // saveDeletedRows writes the file that the plan names, if it is missing. The repair is done.
 func (d *driver) saveDeletedRows(ctx context.Context) error {
 	status, o := d.result.DeletedRows, d.options
-	if status == nil || status.Saved || status.File == "" || o.DryRun {
+	if status == nil || status.File == "" || o.DryRun {
 		return nil
+	}
+	if status.Saved {
+		return o.DeletedRows.FinishEarlier(status.File)
 	}
 	var stores []rpc.Client
 	for _, s := range d.stores {
@@ -266,7 +269,7 @@ func (d *driver) recallFileStatus() (err error) {
 	case d.options.Given != nil:
 		d.result.DeletedRows = &deletedrows.FileStatus{NotSaved: deletedrows.ByPlan}
 	default:
-		d.result.DeletedRows, err = d.options.DeletedRows.Recall(p.DeletedRows)
+		d.result.DeletedRows, err = d.options.DeletedRows.Recall(p.DeletedRows, p.ToTS)
 	}
 	return err
 }

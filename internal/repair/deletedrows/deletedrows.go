@@ -7,7 +7,9 @@ import (
 	"github.com/tikv-repair/tikv-repair/core/hint"
 	"github.com/tikv-repair/tikv-repair/core/humanize"
 	"github.com/tikv-repair/tikv-repair/engine/fsys"
+	"github.com/tikv-repair/tikv-repair/internal/plan"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/mvcc"
 )
 
 // None is the value of --deleted-rows that asks for no file.
@@ -86,7 +88,7 @@ func (o Options) FindObstacle(c *Count, isEncrypted bool) *FileStatus {
 
 // Recall returns the status for a rewind that an earlier run has begun. saved is the file of that
 // run, or "". It fails if the operator names another file: the plan cannot change any more.
-func (o Options) Recall(saved string) (*FileStatus, error) {
+func (o Options) Recall(saved string, t mvcc.TS) (*FileStatus, error) {
 	if o.IsDemanded() && o.File != saved {
 		return nil, &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: o.File,
 			Reason: "an earlier run has begun this rewind, with " + cmp.Or(saved, "no file"),
@@ -100,11 +102,21 @@ func (o Options) Recall(saved string) (*FileStatus, error) {
 			return &FileStatus{NotSaved: Missing,
 				Error: "the first run has chosen " + saved + ", which is not on this machine"}, nil
 		}
-		if _, err := o.FS.Stat(saved); err != nil {
+		if Examine(o.FS, plan.RowsFile{Path: saved}, t, 0) != "" { // it may be of another rewind
 			return &FileStatus{File: saved}, nil
 		}
 	}
 	return &FileStatus{File: saved, Saved: true}, nil
+}
+
+// FinishEarlier completes the saving of a file by an earlier run, which may have been killed right
+// after the file got its name.
+func (o Options) FinishEarlier(path string) error {
+	if o.FS == nil {
+		return nil
+	}
+	fsys.RemoveAbandoned(o.FS, o.FS.PathDir(path))
+	return fsys.SyncDir(o.FS, o.FS.PathDir(path))
 }
 
 // Why words NotSaved.
