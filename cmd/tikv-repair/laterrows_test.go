@@ -300,12 +300,7 @@ func TestUndoOfACopyLeavesTheFileValid(t *testing.T) {
 
 func TestPreviewPromisesNoFileInAReadOnlyDirectory(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
-	s.inject = func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, ".jsonl") {
-			return syscall.EROFS
-		}
-		return nil
-	}
+	s.failRowsFile(errorfs.OpCreate, syscall.EROFS)
 	out, _ := s.run(0, reset+" --yes", s.dirs...)
 	if strings.Contains(out, "will be saved") || strings.Count(out, "deleted-rows /data") != 2 {
 		t.Error(out)

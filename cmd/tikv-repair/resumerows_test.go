@@ -110,12 +110,7 @@ func (o *owing) usualFile() string { return "/" + plan.DefaultRowsFile(o.to) }
 
 // fillDisk lets each write of a deleted-rows file fail.
 func (o *owing) fillDisk() {
-	o.inject = func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, ".jsonl") {
-			return syscall.ENOSPC
-		}
-		return nil
-	}
+	o.failRowsFile(errorfs.OpCreate, syscall.ENOSPC)
 }
 
 // refuseOnce lets PD refuse the first change that has some text.

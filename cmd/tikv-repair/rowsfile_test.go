@@ -301,15 +301,20 @@ func TestRowsFileSurvivesAPowerCut(t *testing.T) {
 	}
 }
 
-// The first run has written no file, and then another one appears at its path.
-func TestRepeatedRewindClaimsNoForeignRowsFile(t *testing.T) {
-	s, reset := smallRewind(t, "single-default")
+// failRowsFile lets one kind of operation fail on each deleted-rows file.
+func (s *site) failRowsFile(kind errorfs.OpKind, err error) {
 	s.inject = func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, ".jsonl") {
-			return syscall.ENOSPC
+		if op.Kind == kind && strings.Contains(op.Path, ".jsonl") {
+			return err
 		}
 		return nil
 	}
+}
+
+// The first run has written no file, and then another one appears at its path.
+func TestRepeatedRewindClaimsNoForeignRowsFile(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	s.failRowsFile(errorfs.OpFileWrite, syscall.ENOSPC)
 	path := s.runRewind(reset).Plan.DeletedRows
 	s.inject = nil
 	s.check(fsys.WriteFileSync(memfs.New(s.mem), path, []byte("{}\n"), ""))
@@ -345,12 +350,7 @@ func TestDamageAdvisesNoRowsFile(t *testing.T) {
 
 func TestOnlyANamedRowsFileFailsARepair(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
-	s.inject = func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, ".jsonl") {
-			return syscall.ENOSPC
-		}
-		return nil
-	}
+	s.failRowsFile(errorfs.OpFileWrite, syscall.ENOSPC)
 	_, said := s.run(8, reset+" --yes --deleted-rows /rows.jsonl", s.dirs...)
 	if !strings.Contains(said, "the rewind is done") ||
 		!strings.Contains(said, "deleted-rows /data") {
