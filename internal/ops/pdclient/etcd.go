@@ -22,8 +22,8 @@ import (
 	"github.com/tikv-repair/tikv-repair/engine/pd/etcd"
 )
 
-// The etcd inside PD answers gRPC on PD's client port, in each release. Its HTTP gateway can be
-// off, and is so by default after 8.5.
+// The etcd inside PD answers gRPC on PD's client port. Its HTTP gateway can be off, and is so
+// by default after 8.5.
 
 // etcdConn lets etcd's generated clients reach a PD. Each call has its own connection: PD often
 // restarts between two of them, and gRPC would then pause before it connects again.
