@@ -149,21 +149,25 @@ func TestCursorAllocatesNothingForAKey(t *testing.T) {
 		}
 	}
 	ov.Close()
-	c := s.NewCursor(t.Context(), allKeys)
-	defer c.Close()
-	c.Seek([]byte("z\xff00000"))
-	if n := testing.AllocsPerRun(1, func() { // the first of its two runs fills the buffers
-		for range 1400 {
-			c.Next()
-			records := len(c.Locks)
-			for range c.Versions {
-				records++
+	count := func() float64 {
+		c := s.NewCursor(t.Context(), allKeys)
+		defer c.Close()
+		c.Seek([]byte("z\xff00000"))
+		return testing.AllocsPerRun(1, func() { // the first of its two runs fills the buffers
+			for range 1400 {
+				c.Next()
+				records := len(c.Locks)
+				for range c.Versions {
+					records++
+				}
+				if _, found, _ := c.Value(7); !found || records != 2 {
+					t.Fatalf("row %x is incomplete", c.Key)
+				}
 			}
-			if _, found, _ := c.Value(7); !found || records != 2 {
-				t.Fatalf("row %x is incomplete", c.Key)
-			}
-		}
-	}); n > 0 {
+		})
+	}
+	// A count includes other goroutines, also those of the runtime. The cursor's part is in each.
+	if n := min(count(), count(), count(), count(), count()); n > 0 {
 		t.Errorf("%v allocations for 1400 keys", n)
 	}
 }
