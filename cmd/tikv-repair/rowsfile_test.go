@@ -324,6 +324,18 @@ func TestRepeatedRewindClaimsNoForeignRowsFile(t *testing.T) {
 	s.run(1, "discard --yes", s.dirs...)
 }
 
+// The file ends as one of this rewind would, but it is not the one that the stores have noted.
+func TestRepeatedRewindComparesTheChecksumOfItsRowsFile(t *testing.T) {
+	s, reset := smallRewind(t, "single-default")
+	path := s.runRewind(reset).DeletedRows.File
+	other := append([]byte("{ "), s.file(path)[1:]...)
+	s.check(s.mem.Remove(path))
+	s.check(fsys.WriteFileSync(memfs.New(s.mem), path, bytes.Clone(other), ""))
+	if got := s.runRewind(reset).DeletedRows; got.Saved || !bytes.Equal(s.file(path), other) {
+		t.Errorf("%+v", got)
+	}
+}
+
 func TestRepeatedRewindWritesAnAbsentRowsFile(t *testing.T) {
 	s, reset := smallRewind(t, "single-default")
 	first := s.runRewind(reset).DeletedRows

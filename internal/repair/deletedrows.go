@@ -20,6 +20,7 @@ import (
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/newer"
 	"github.com/tikv-repair/tikv-repair/internal/repair/deletedrows/saverows"
 	"github.com/tikv-repair/tikv-repair/internal/repair/rewrite"
+	"github.com/tikv-repair/tikv-repair/internal/repair/undo"
 	"github.com/tikv-repair/tikv-repair/internal/rpc"
 	"github.com/tikv-repair/tikv-repair/internal/rpc/transport"
 	"github.com/tikv-repair/tikv-repair/mvcc"
@@ -261,7 +262,7 @@ func (d *driver) declinesRows() bool {
 
 // recallFileStatus puts the status of the deleted-rows file into the result of a run that has not
 // made its plan.
-func (d *driver) recallFileStatus() (err error) {
+func (d *driver) recallFileStatus(ctx context.Context) (err error) {
 	switch p := d.plan; {
 	case p.ToTS == 0 || p.DeletedCommits != nil && p.DeletedCommits.Rows == 0:
 	case d.declinesRows() && !d.options.DeletedRows.IsDemanded():
@@ -269,7 +270,22 @@ func (d *driver) recallFileStatus() (err error) {
 	case d.options.Given != nil:
 		d.result.DeletedRows = &deletedrows.FileStatus{NotSaved: deletedrows.ByPlan}
 	default:
-		d.result.DeletedRows, err = d.options.DeletedRows.Recall(p.DeletedRows, p.ToTS)
+		d.result.DeletedRows, err = d.options.DeletedRows.Recall(d.notedRowsFile(ctx), p.ToTS)
 	}
 	return err
+}
+
+// notedRowsFile describes the file of the plan, with its newest checksum if a store has noted one.
+func (d *driver) notedRowsFile(ctx context.Context) plan.RowsFile {
+	noted := plan.RowsFile{Path: d.plan.DeletedRows}
+	for _, dir := range undo.StatusAll(ctx, d.stores) {
+		for _, r := range dir.Repairs {
+			for _, f := range r.RowsFiles {
+				if r.RepairID == d.plan.PlanID && f.Path == noted.Path && f.Sum != "" {
+					noted = f
+				}
+			}
+		}
+	}
+	return noted
 }

@@ -216,7 +216,7 @@ func (d *driver) findPlan(ctx context.Context) error {
 		}
 	}
 	if d.mode.planIsFixed || d.result.DoneBefore {
-		if err := d.recallFileStatus(); err != nil {
+		if err := d.recallFileStatus(ctx); err != nil {
 			return err
 		}
 	} else if err := d.makePlan(ctx); err != nil {

@@ -2,6 +2,7 @@ package deletedrows
 
 import (
 	"cmp"
+	"math"
 
 	"github.com/tikv-repair/tikv-repair/core/errs"
 	"github.com/tikv-repair/tikv-repair/core/hint"
@@ -86,9 +87,10 @@ func (o Options) FindObstacle(c *Count, isEncrypted bool) *FileStatus {
 	return nil
 }
 
-// Recall returns the status for a rewind that an earlier run has begun. saved is the file of that
-// run, or "". It fails if the operator names another file: the plan cannot change any more.
-func (o Options) Recall(saved string, t mvcc.TS) (*FileStatus, error) {
+// Recall returns the status for a rewind that an earlier run has begun. f is the file of that run,
+// if it has one. It fails if the operator names another file: the plan cannot change any more.
+func (o Options) Recall(f plan.RowsFile, t mvcc.TS) (*FileStatus, error) {
+	saved := f.Path
 	if o.IsDemanded() && o.File != saved {
 		return nil, &errs.Error{Class: errs.ErrUsage, Op: "save the deleted rows in", Path: o.File,
 			Reason: "an earlier run has begun this rewind, with " + cmp.Or(saved, "no file"),
@@ -102,7 +104,7 @@ func (o Options) Recall(saved string, t mvcc.TS) (*FileStatus, error) {
 			return &FileStatus{NotSaved: Missing,
 				Error: "the first run has chosen " + saved + ", which is not on this machine"}, nil
 		}
-		if Examine(o.FS, plan.RowsFile{Path: saved}, t, 0) != "" { // it may be of another rewind
+		if Examine(o.FS, f, t, math.MaxInt64) != "" { // it may be of another rewind
 			return &FileStatus{File: saved}, nil
 		}
 	}
