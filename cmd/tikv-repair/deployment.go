@@ -153,7 +153,8 @@ func (a *app) adviseOnNodes(ctx context.Context, err error) error {
 		err = advise(err, next)
 	}
 	quickCheck := func() *recommend.Verdict {
-		return a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores))
+		v, _ := a.JudgeQuickly(ctx, slices.Concat(a.Nodes.PDs, a.Nodes.Stores)) // it may be nil
+		return v
 	}
 	units := t.StepsForDisabledUnits(ctx,
 		func() bool { return recommend.MayStartAfter(t, err, quickCheck) })

@@ -160,10 +160,18 @@ func (a *app) mendStore(ctx context.Context, dir string, o *mendOptions) error {
 	res, err := repair.Mend(ctx, a.At(stores[0]), a.AtAll(stores[1:]), m, options)
 	err = a.explainRefusal(screen, shown, addAdvice(err))
 	if err == nil && res.State == commit.StateUnchanged {
-		checked := a.JudgeQuickly(ctx, []string{dir})
-		err = checked.RefuseNothingToDo(agent.CommandMend, nil, po.Forced)
+		err = a.checkUnmended(ctx, dir, po.Forced)
 	}
 	addLossSummary(res, nil, po.Forced)
 	return printOutcome(a, res, err,
 		func(r *agent.Result) *term.Doc { return a.afterStoreRepairDoc(screen, r, dir) })
+}
+
+// checkUnmended fails if check wants a repair of a store in which mend has found nothing to do.
+func (a *app) checkUnmended(ctx context.Context, dir string, forced []string) error {
+	v, err := a.JudgeQuickly(ctx, []string{dir})
+	if err != nil {
+		return err
+	}
+	return v.RefuseNothingToDo(agent.CommandMend, nil, forced)
 }

@@ -245,7 +245,10 @@ func (a *app) checkUnchanged(ctx context.Context, command string, res *repair.Cl
 		return nil, nil
 	}
 	dirs := slices.Concat(pds, stores)
-	v := a.JudgeQuickly(ctx, dirs)
+	v, err := a.JudgeQuickly(ctx, dirs)
+	if err != nil {
+		return nil, err
+	}
 	if err := v.RefuseNothingToDo(command, res.Plan.FailedStores, res.Plan.Forced); err != nil {
 		return nil, err
 	}

@@ -142,6 +142,9 @@ func (d *driver) run(ctx context.Context) (*ClusterResult, error) {
 	if err == nil && d.skipsLossCheck {
 		err = ErrTooLong
 	}
+	if errs.IsInterrupted(err) { // the plan may lack its counts
+		d.options.Show = nil
+	}
 	d.show()
 	err = d.explainStop(ctx, d.adviseOnDamage(err))
 	if err == nil && (state == commit.StateDone || d.result.DoneBefore) {

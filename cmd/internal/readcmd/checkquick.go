@@ -67,14 +67,14 @@ func (a *App) readEnough(ctx context.Context, c *checkRun) []storeOutcome {
 }
 
 // JudgeQuickly returns the verdict of a silent check --quick, for the ending of another command. It
-// is nil if the check is interrupted.
-func (a *App) JudgeQuickly(ctx context.Context, dirs []string) *recommend.Verdict {
+// fails only if it is interrupted.
+func (a *App) JudgeQuickly(ctx context.Context, dirs []string) (*recommend.Verdict, error) {
 	c := a.prepareCheck(dirs, datadir.CheckArgs{Quick: true})
 	defer closeLocal(c.stores)
 	c.silent = true
 	v, err := a.judge(ctx, c)
 	if err != nil {
-		return nil
+		return nil, err
 	}
-	return v
+	return v, nil
 }

@@ -216,7 +216,9 @@ func (a *App) printPDSteps(dirs []string) error {
 	if err != nil {
 		return err
 	}
-	s.Steps = a.withoutRejectedStart(a.Root.Context(), s.Steps, dirs)
+	if s.Steps, err = a.withoutRejectedStart(a.Root.Context(), s.Steps, dirs); err != nil {
+		return err
+	}
 	for _, dir := range given { // a check goes on without a host whose link has failed
 		if dir.Session != nil && dir.Session.LinkError() != nil {
 			return dir.Session.LinkError()

@@ -67,24 +67,25 @@ func (a *App) ClearStart(ctx context.Context, s resume.Start, forced []string) (
 // withoutRejectedStart takes the start of TiKV and its clients out of some manual steps, if a quick
 // check rejects it. The earlier steps cure PD, which a repair of the stores may need first.
 func (a *App) withoutRejectedStart(ctx context.Context, steps []restart.Step,
-	dirs []string) []restart.Step {
+	dirs []string) ([]restart.Step, error) {
 	start := slices.IndexFunc(steps,
 		func(s restart.Step) bool { return s.Kind == restart.KindStart })
 	if start < 0 {
-		return steps
+		return steps, nil
 	}
-	why := "the check was interrupted"
-	if v := a.JudgeQuickly(ctx, dirs); v != nil {
-		names := listObjections(v.Objection, resume.Start{RevivesPD: true})
-		if len(names) == 0 {
-			return steps
-		}
-		why = "a quick check reports: " + strings.Join(names, ", ")
+	v, err := a.JudgeQuickly(ctx, dirs)
+	if err != nil {
+		return nil, err
 	}
+	names := listObjections(v.Objection, resume.Start{RevivesPD: true})
+	if len(names) == 0 {
+		return steps, nil
+	}
+	why := "a quick check reports: " + strings.Join(names, ", ")
 	steps[start] = restart.Step{Run: hint.Say("`check %D`", dirs), What: "Do not start TiKV, " +
 		"because " + why + ". Stop PD, and follow check before any step below"}
 	return slices.DeleteFunc(steps,
-		func(s restart.Step) bool { return s.Kind == restart.KindStartClients })
+		func(s restart.Step) bool { return s.Kind == restart.KindStartClients }), nil
 }
 
 // listObjections returns the names of the problems that speak against one kind of start.

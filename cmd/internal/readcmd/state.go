@@ -76,7 +76,7 @@ func (a *App) State(ctx context.Context, given []term.Store) undo.State {
 func (a *App) NextAfter(ctx context.Context, r recommend.Repair) recommend.NextAction {
 	r.Cluster = a.Nodes.Cluster
 	if r.MayStart() && !r.Cluster.Capabilities().HoldsServers { // after a hold, resume checks
-		r.Undone = a.JudgeQuickly(ctx, r.AllDirs())
+		r.Undone, _ = a.JudgeQuickly(ctx, r.AllDirs()) // without it, the action is a check
 	}
 	next := r.Next()
 	a.EndWith(next)

@@ -85,7 +85,7 @@ func (v *Verdict) warnAgainstStart() string {
 // would point to each other. givenUp are stores that the repair has left out, and accepted the
 // names of the problems that the operator lets stay.
 func (v *Verdict) RefuseNothingToDo(command string, givenUp []uint64, accepted []string) error {
-	if v == nil || v.Next.Kind != Recover && v.Next.Kind != RepairStore {
+	if v.Next.Kind != Recover && v.Next.Kind != RepairStore {
 		return nil
 	}
 	for _, s := range v.Stores {
