@@ -343,3 +343,11 @@ func TestRegionsLostWithManifest(t *testing.T) {
 		t.Errorf("exit status %d\n%s", status, errs)
 	}
 }
+
+// The lost end of the MANIFEST has named SSTs whose rows no write-ahead log has.
+func TestQuickCheckFindsATruncatedManifest(t *testing.T) {
+	t.Parallel()
+	w := withPDs{t, badinput.SmallStore(t)}
+	hurt(t, w.mem, "/store0/db/MANIFEST-000005", func(b []byte) []byte { return b[:579] })
+	w.run(1, "check --quick /store0", "error unlisted-sst", "mend /store0")
+}

@@ -333,8 +333,9 @@ func isRecordError(err error, size uint64) bool {
 }
 
 // checkUnlistedSSTs reports the SSTs that no MANIFEST names, and that have the only copy of rows.
+// A quick check does that only if the MANIFEST is torn: its lost end may have named them.
 func (c *checker) checkUnlistedSSTs(context.Context) error {
-	if c.store.DB == nil || c.options.Quick || !c.regionsRead {
+	if c.store.DB == nil || c.options.Quick && !c.store.DB.State.TornTail || !c.regionsRead {
 		return nil
 	}
 	known := len(c.store.Unlisted)
