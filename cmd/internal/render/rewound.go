@@ -174,7 +174,7 @@ func logicalCounts(l *repair.RewindEffect) *repair.Counts {
 	return &l.Logical
 }
 
-// rewoundTablesShown is how many tables a preview lists without --verbose.
+// rewoundTablesShown is how many tables a preview lists without --verbose. A full screen has half.
 const rewoundTablesShown = 10
 
 // addRewoundVersions adds the versions that a rewind deletes, by table and by time. The numbers are
@@ -199,7 +199,13 @@ func (s *screen) addRewoundVersions(d *term.Doc, deleted *repair.RewindEffect) {
 	firstSummed := slices.IndexFunc(all,
 		func(t *rewrite.TableTally) bool { return t.Owner.Compare(summed) >= 0 })
 	if !s.showsOnlyRefusal() { // the loss summary has named the first tables
-		table(d.Brief(), sumUpFrom(all, firstSummed, name), rewoundTablesShown)
+		d.Brief().Fit(func(d *term.Doc, room int) {
+			shown := rewoundTablesShown
+			if room == 0 {
+				shown /= 2
+			}
+			table(d, sumUpFrom(all, firstSummed, name), shown)
+		})
 	}
 	table(d.Verbose(), all, verboseLimit)
 	if bars := c.Times.Buckets(32); len(bars) > 1 {
