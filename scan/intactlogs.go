@@ -15,7 +15,9 @@ import (
 // the entries, it keeps those that later steps take region by region.
 
 // longLog is the number of entries above which a summary takes less memory than the log.
-const longLog = 8
+// A store that was opened with NoRegions must save memory: it copies no entry, and has few
+// summaries.
+const longLog, longLogWithNoRegions = 8, 64
 
 // IntactLog is a long raft log whose entries were all read and decoded. As long as they stay the
 // same, a store returns the same pointer for it.
@@ -54,7 +56,11 @@ func (s *Store) KnownLog(id uint64) *IntactLog {
 // HasLongLog tells whether ReadLogs tries to make an IntactLog of the raft log of a region.
 func (s *Store) HasLongLog(id uint64) bool {
 	first, last, has, err := s.Raft.Bounds(id)
-	return err == nil && has && last-first >= uint64(limits.Of(longLog))
+	least := longLog
+	if s.options.NoRegions {
+		least = longLogWithNoRegions
+	}
+	return err == nil && has && last-first >= uint64(limits.Of(least))
 }
 
 // KeepEntries reads some entries in one pass, for a caller that then takes them region by region.
@@ -97,7 +103,7 @@ func (s *Store) ReadLogs(others ...raftlog.Lane) error {
 		return err
 	}
 	var lanes []raftlog.Lane
-	if s.intactLogs.engine != nil {
+	if s.intactLogs.engine != nil && !s.options.NoRegions {
 		ranges, err := s.endsOfLogs()
 		if err != nil {
 			return err
