@@ -69,6 +69,7 @@ type Options struct {
 	// NoRaft leaves the raft store closed: Raft stays nil.
 	NoRaft bool
 	// NoRegions leaves Store.Regions empty. EachRegion then reads the regions from disk.
+	// ReadLogs then copies no entry, so short logs are read region by region.
 	NoRegions bool
 	// SkipDamage makes readers continue after damaged blocks and SSTs. Damage then lists the
 	// keys that could not be read.
